@@ -1,6 +1,7 @@
 //! Passes the commit of the checkout to the program, as `QCTL_COMMIT`.
 //!
-//! A build from a source archive can set that variable itself. Without both, the commit is unknown.
+//! A build from a source archive can set that variable itself. With neither a checkout nor the
+//! variable, the commit is unknown.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,11 +12,12 @@ fn main() {
     if std::env::var_os("QCTL_COMMIT").is_some() {
         return;
     }
-    // An archive that was unpacked inside another repository must not report that one's commit.
+    // An archive unpacked inside another repository must not report that repository's commit.
     if git(&["ls-files", "--error-unmatch", "build.rs"]).is_none() {
         return;
     }
-    // `logs/HEAD` grows with every commit and checkout. Cargo would always rerun for a missing file.
+    // `logs/HEAD` grows with every commit and checkout. Cargo would always rerun for a missing
+    // file.
     for name in ["HEAD", "logs/HEAD"] {
         let path = git(&["rev-parse", "--git-path", name]);
         if let Some(path) = path.filter(|path| Path::new(path).exists()) {

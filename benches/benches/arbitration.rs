@@ -1,4 +1,4 @@
-//! One arbitration decision: what a defender makes of a state that was read.
+//! Benchmarks one arbitration decision: a defender evaluates the disk state that it has read.
 
 use criterion::{BatchSize, BenchmarkId, Criterion, criterion_group, criterion_main};
 use quorum_core::arbitration::{
@@ -23,7 +23,7 @@ fn config() -> Config {
     )
 }
 
-/// A disk that does whatever it is asked.
+/// A disk on which every command succeeds.
 #[derive(Default)]
 struct Agreeable {
     key: Option<Key>,
@@ -62,7 +62,7 @@ impl Agreeable {
     }
 }
 
-/// The state of a disk with this node's key and so many challengers'.
+/// Builds a disk state with this node's key and the keys of `challengers` challengers.
 fn state(key: Option<Key>, held: bool, challengers: u32) -> PersistentState {
     let theirs = (1..=challengers).map(|serial| {
         KeyParts {
@@ -88,7 +88,7 @@ fn state(key: Option<Key>, held: bool, challengers: u32) -> PersistentState {
     }
 }
 
-/// An owner with one read of its round out, and that read's name.
+/// Returns an owner whose round has one read in flight, together with the ID of that read.
 fn owner() -> (Arbitration, Instant, CommandId, Option<Key>) {
     let mut machine = Arbitration::new(config());
     let mut disk = Agreeable::default();

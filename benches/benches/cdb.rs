@@ -1,4 +1,4 @@
-//! CDBs: built as an initiator does it, parsed as a device server does it.
+//! Benchmarks building CDBs, as an initiator does, and parsing them, as a device server does.
 
 use criterion::{Criterion, Throughput};
 use scsi::wire::cdb::{Access, BlockRange, Cdb, Command, PrInAction, PrOutAction};

@@ -1,4 +1,4 @@
-//! One operation of the emulated logical unit, with one and with many registrants.
+//! Benchmarks single operations of the emulated logical unit, with one and with many registrants.
 
 use criterion::{BatchSize, BenchmarkId, Criterion, criterion_group, criterion_main};
 use scsi::logical_unit::{Config, LogicalUnit, MemoryMedia, Nexus, REGISTRATIONS_MAX};
@@ -29,7 +29,8 @@ fn pr_out(action: PrOutAction, key: u64, service_action_key: u64) -> (Command, V
     (command, list)
 }
 
-/// Registrants 1 to `count` with keys of the same number; the first holds.
+/// Creates a unit with registrants 1 to `count`, each with its number as key. The first is the
+/// holder.
 fn unit(count: u64) -> LogicalUnit {
     let (mut unit, mut media) = (LogicalUnit::new(Config::default()), MemoryMedia::new());
     let mut good = |number: u64, (command, list): (Command, Vec<u8>)| {

@@ -1,5 +1,5 @@
-//! What PERSISTENT RESERVE IN brings back, parsed: READ KEYS and READ FULL STATUS of 1, 64 and 1024
-//! registrants.
+//! Benchmarks parsing PERSISTENT RESERVE IN data: READ KEYS and READ FULL STATUS with 1, 64 and
+//! 1024 registrants.
 
 use criterion::{BenchmarkId, Criterion, Throughput};
 use scsi::reservation::{Key, ReservationType};
@@ -40,8 +40,8 @@ fn read_keys(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// Over SAS, whose identifiers have the usual 24 bytes: an iSCSI list of 1024 would not fit the sixteen
-/// bits of an allocation length.
+/// Uses SAS identifiers, which have the usual 24 bytes. A list of 1024 iSCSI identifiers would
+/// exceed the 16-bit allocation length.
 fn read_full_status(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("read_full_status_parse");
     for count in REGISTRANTS {

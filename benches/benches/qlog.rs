@@ -1,5 +1,5 @@
-//! The log without a disk: checksums, frames, commits over memory, and the scan of an open. What a disk adds is
-//! `log-peers`' subject.
+//! Benchmarks the log without a disk: checksums, frames, commits to memory, and the scan on open.
+//! `log-peers` measures the cost of the disk.
 
 use criterion::{BatchSize, BenchmarkGroup, Criterion, Throughput, measurement::WallTime};
 use qlog::storage::MemoryStorage;
@@ -7,7 +7,7 @@ use qlog::{Claim, Cluster, Entry, Fencing, Format, Log, Lsn, Owner, Replay, Writ
 use std::hint::black_box;
 use std::sync::Arc;
 
-/// Records in a frame, and the bytes of each.
+/// The frame shapes to measure, as (record count, bytes per record).
 const FRAMES: [(usize, usize); 4] = [(1, 256), (1, 4096), (64, 256), (1, 1 << 20)];
 
 const REGION_BYTES: usize = 64 << 20;
@@ -49,7 +49,7 @@ fn frames(criterion: &mut Criterion) {
     }
 }
 
-/// A commit without its disk: what the log adds to a write and a flush.
+/// Measures commits to memory, which shows the log's overhead over a write and a flush.
 fn commits(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("qlog/commit");
     for (count, bytes) in FRAMES {
@@ -89,7 +89,7 @@ fn open_all(storage: Arc<MemoryStorage>) -> u64 {
     seen.0
 }
 
-/// Counts what is handed out.
+/// Counts the replayed bytes.
 struct Bytes(u64);
 
 impl Replay for Bytes {
@@ -142,7 +142,7 @@ fn throughput(group: &mut BenchmarkGroup<'_, WallTime>, count: usize, bytes: usi
     group.throughput(Throughput::Bytes((count * bytes) as u64));
 }
 
-/// Bytes without a pattern that a checksum or a copy could profit from (xorshift64).
+/// Generates bytes (xorshift64) with no pattern that could speed up a checksum or a copy.
 fn noise(bytes: usize) -> Vec<u8> {
     let mut state = 0x9E37_79B9_7F4A_7C15_u64;
     let mut next = || {

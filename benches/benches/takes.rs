@@ -1,10 +1,12 @@
-//! Arbitration as its user waits for it, over each way to a disk: the read of a defence round, and a whole take
-//! from the start of an arbiter to `Held`, with the `fast` profile (whose challenge wait is 250 ms of it), and
-//! the disk given back.
+//! Benchmarks the arbitration latency that a user sees, over each disk transport.
+//!
+//! Measures the read of a defence round, and a complete take from the start of an arbiter to
+//! `Held`, after which the disk is released. The take uses the `fast` profile, whose challenge wait
+//! accounts for 250 ms.
 //!
 //! ```sh
 //! cargo bench --bench takes
-//! QCTL_BENCH_DISK=/dev/disk/by-id/... cargo bench --bench takes     # a real disk too, that nobody uses
+//! QCTL_BENCH_DISK=/dev/disk/by-id/... cargo bench --bench takes     # also an unused real disk
 //! ```
 
 #![expect(clippy::unwrap_used, reason = "a bench that cannot be set up ends")]
@@ -27,14 +29,14 @@ use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// The disk of a third group.
+/// Environment variable that names a real disk for a third benchmark group.
 const REAL_DISK: &str = "QCTL_BENCH_DISK";
 
 const INITIATOR: &str = "iqn.2026-01.local.qctl:criterion";
 const TARGET: &str = "iqn.2026-01.local.qctl:criterion-disk";
 const BOUND: Duration = Duration::from_secs(5);
 
-/// Files that are gone in the end.
+/// A directory that is removed on drop.
 struct Folder(PathBuf);
 
 impl Drop for Folder {
@@ -43,7 +45,7 @@ impl Drop for Folder {
     }
 }
 
-/// Our target, in a thread.
+/// Our iSCSI target, running in a thread.
 struct Target {
     url: String,
     stop: Option<UnixStream>,
@@ -83,7 +85,7 @@ impl Target {
 
 impl Drop for Target {
     fn drop(&mut self) {
-        // Its end of the pair becomes readable.
+        // Closing this socket makes the server's end readable, which stops the server.
         drop(self.stop.take());
         if let Some(thread) = self.thread.take() {
             let _ended = thread.join();
@@ -115,7 +117,7 @@ fn state(disk: &mut Disk) -> PersistentState {
     }
 }
 
-/// From the start of an arbiter until it holds the disk; then the disk is free again.
+/// Measures the time from an arbiter's start until it holds the disk, then releases the disk.
 fn take(name: &str, folder: &Path) -> Duration {
     let disk = open(name);
     let times = Profile::Fast.times(Mode::Persistent);

@@ -1,10 +1,11 @@
-//! Arguments as values. What cannot be meant unambiguously is refused here, with an explanation.
+//! Parsers for argument values. Ambiguous input is rejected with an explanation.
 //!
 //! Rules:
-//! * a key is `0x` and hexadecimal digits, or is named by who registered it; bare digits are refused,
-//!   for some tools read them as decimal and some as hexadecimal;
-//! * a reservation type is a name, or a number with its protocol: SCSI and NVMe number the types differently;
-//! * a duration has a unit.
+//! * A key is `0x` followed by hexadecimal digits, or is identified by its registrant. Bare digits
+//!   are rejected, because some tools read them as decimal and others as hexadecimal.
+//! * A reservation type is a name, or a number with its protocol, because SCSI and NVMe number the
+//!   types differently.
+//! * A duration has a unit.
 
 use crate::exit::{Exit, Failure};
 use crate::words::quoted;
@@ -14,10 +15,10 @@ use scsi::wire::transport_id::TransportId;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// A key as a user gives it.
+/// A key as given on the command line.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum KeyArg {
-    /// `0x…`: this very key.
+    /// `0x…`: a literal key.
     Value(Key),
     /// `node:N`: the key that this node of a cluster has registered.
     Node(u8),
@@ -46,7 +47,7 @@ impl FromStr for KeyArg {
     }
 }
 
-/// A literal key: `0x` and one to sixteen hexadecimal digits, not zero.
+/// Parses a non-zero literal key: `0x` followed by one to sixteen hexadecimal digits.
 pub(crate) fn key_value(text: &str) -> Result<Key, String> {
     let Some(digits) = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) else {
         let hex = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -72,7 +73,7 @@ pub(crate) fn key_value(text: &str) -> Result<Key, String> {
 }
 
 impl KeyArg {
-    /// The key that is meant, in the light of who is registered.
+    /// Resolves the argument to a key, using the registrations in `state`.
     pub(crate) fn resolve(&self, state: &PersistentState, disk: &str) -> Result<Key, Failure> {
         match self {
             Self::Value(key) => Ok(*key),
@@ -95,9 +96,12 @@ impl KeyArg {
     }
 }
 
-/// Does this name stand for the nexus? It is all of what `qctl disk show` prints, or that without the target port,
-/// without the ISID, or what follows the first colon of the rest: `iqn.2026-01.example:node1,i,0x80…>1` is also
-/// `node1`. Any shorter part would name `node10` once `node1` is gone.
+/// Returns whether `name` identifies `nexus`.
+///
+/// The name may be the full form that `qctl disk show` prints, or that form with these parts
+/// removed in turn: the target port, the ISID, and everything up to the first colon. So `node1`
+/// matches `iqn.2026-01.example:node1,i,0x80…>1`. Other substrings do not match, because `node1`
+/// would then select `node10` once `node1` is gone.
 fn is_name_of(name: &str, nexus: &str) -> bool {
     let port = nexus.split('>').next().unwrap_or(nexus);
     let device = port.split(',').next().unwrap_or(port);
@@ -105,7 +109,7 @@ fn is_name_of(name: &str, nexus: &str) -> bool {
     [Some(nexus), Some(port), Some(device), short].contains(&Some(name))
 }
 
-/// The one key of these registrations; a failure when there is none, or several.
+/// Returns the key that `entries` share. Fails if there is no key or more than one.
 fn one_key<'a>(
     name: &str,
     entries: impl Iterator<Item = &'a Registration>,
@@ -129,7 +133,7 @@ fn one_key<'a>(
     }
 }
 
-/// Keys, separated by commas.
+/// Formats keys as a comma-separated list.
 pub(crate) fn list(keys: &[Key]) -> String {
     keys.iter()
         .map(Key::to_string)
@@ -137,12 +141,12 @@ pub(crate) fn list(keys: &[Key]) -> String {
         .join(", ")
 }
 
-/// A protocol by its name.
+/// Parses a protocol name.
 pub(crate) fn mode(name: &str) -> Result<Mode, String> {
     Mode::from_name(name).ok_or_else(|| "a mode is pr or scsi2".to_owned())
 }
 
-/// A reservation type by name, or by the number that a protocol gives it: `we-ro`, `scsi:5`, `nvme:3`.
+/// Parses a reservation type by name or protocol-specific number: `we-ro`, `scsi:5`, `nvme:3`.
 pub(crate) fn kind(text: &str) -> Result<ReservationType, String> {
     let by = |prefix: &str, find: fn(u8) -> Option<ReservationType>| {
         text.strip_prefix(prefix)
@@ -176,12 +180,12 @@ pub(crate) fn kind(text: &str) -> Result<ReservationType, String> {
         })
 }
 
-/// An initiator port, as `qctl disk show` prints it.
+/// Parses an initiator port in the form that `qctl disk show` prints.
 pub(crate) fn initiator(text: &str) -> Result<TransportId, String> {
     text.parse().map_err(|error| format!("{error}"))
 }
 
-/// A duration with its unit: `500ms`, `2s`, `1m`, `1h`, `1d`.
+/// Parses a duration with a unit: `500ms`, `2s`, `1m`, `1h`, `1d`.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let wrong = || "a duration is a number and its unit: 500ms, 2s, 1m, 1h, 1d".to_owned();
     let (mut rest, mut millis) = (text.trim(), Some(0_u64));
@@ -207,14 +211,14 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
             break;
         }
     }
-    // A year bounds every sum of durations far below an overflow of `Instant`.
+    // The one-year limit keeps any sum of durations from overflowing `Instant`.
     match millis {
         Some(millis) if millis <= 366 * 24 * 3_600_000 => Ok(Duration::from_millis(millis)),
         _ => Err("longer than a year".to_owned()),
     }
 }
 
-/// A duration that is not zero.
+/// Parses a non-zero duration.
 pub(crate) fn positive_duration(text: &str) -> Result<Duration, String> {
     match duration(text)? {
         Duration::ZERO => Err("zero is too short".to_owned()),
@@ -222,7 +226,7 @@ pub(crate) fn positive_duration(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// A size in whole blocks of 512 bytes, as people type it.
+/// Parses a human-readable size, which must be a multiple of 512 bytes.
 pub(crate) fn size(text: &str) -> Result<u64, String> {
     scsi::size::parse(text)
         .filter(|bytes| *bytes > 0 && bytes.is_multiple_of(512) && *bytes <= 1 << 50)
@@ -381,7 +385,8 @@ mod tests {
             holder: None,
             all_target_ports: false,
         };
-        // Two paths of node 1 share a key; node 2 has an old one too; the last is no arbiter's.
+        // Two paths of node 1 share a key, node 2 also has an old key, and the last key is not an
+        // arbiter's.
         let keys = [
             key(1, 9),
             key(1, 9),

@@ -1,9 +1,9 @@
-//! One audit event for every change that an operator's verb made, or may have made: who, on which disk,
-//! what it was before and what it is after.
+//! Audit events. Every change that an operator's command made, or may have made, is recorded with
+//! the user, the disk, and the state before and after.
 //!
-//! The event goes to the system's log (the datagram socket that syslog daemons and journald both listen
-//! on) and into the JSON result. A system without a log is no reason to refuse a change; the result says
-//! that the event was not logged.
+//! The event goes to the system log (the datagram socket that both syslog daemons and journald
+//! listen on) and into the JSON result. A missing system log does not prevent a change; the result
+//! then shows that the event was not logged.
 
 use crate::clock::{self, Moment};
 use crate::disk::session::About;
@@ -13,35 +13,35 @@ use std::io;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 
-/// Where every Linux system log listens.
+/// The standard socket of the Linux system log.
 pub(crate) const SYSTEM_LOG: &str = "/dev/log";
 
-/// What the log is told.
+/// An audit event.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Event {
-    /// When the change had ended.
+    /// When the change finished.
     #[serde(flatten)]
     pub(crate) at: Moment,
-    /// Who asked: the real user id.
+    /// The caller's real user ID.
     pub(crate) uid: u32,
     /// The disk, as the user named it.
     pub(crate) disk: String,
-    /// The disk itself.
+    /// The disk's world-wide name.
     pub(crate) wwid: Option<String>,
-    /// The verb, as the standards spell it.
+    /// The operation, as the standards spell it.
     pub(crate) verb: String,
-    /// `done`, `unknown`, or `none` (it was refused).
+    /// `done`, `unknown`, or `none` if the change was refused.
     pub(crate) outcome: &'static str,
-    /// The state before.
+    /// The state before the change.
     pub(crate) before: Value,
-    /// The state after; null when it could not be read.
+    /// The state after the change, or null if it could not be read.
     pub(crate) after: Value,
-    /// The system's log took the event.
+    /// Whether the system log accepted the event.
     pub(crate) logged: bool,
 }
 
 impl Event {
-    /// An event that has happened just now, by this user.
+    /// Creates an event for the current time and user.
     pub(crate) fn now(
         about: &About,
         verb: &str,
@@ -62,14 +62,14 @@ impl Event {
         }
     }
 
-    /// Tells the system's log, and notes whether it took it.
+    /// Sends the event to the system log and records whether that succeeded.
     #[must_use]
     pub(crate) fn logged_to(mut self, log: &Path) -> Self {
         self.logged = send(log, &self.line()).is_ok();
         self
     }
 
-    /// What a result says of it, beside the states that it has anyway.
+    /// Returns the fields to embed in a result, which already contains the two states.
     pub(crate) fn summary(&self) -> Value {
         json!({
             "time": self.at.time,
@@ -79,7 +79,7 @@ impl Event {
         })
     }
 
-    /// RFC 3164: facility authpriv (10), severity notice (5); the text is the event as JSON.
+    /// Formats the event as JSON in an RFC 3164 line: facility authpriv (10), severity notice (5).
     fn line(&self) -> String {
         let mut fields = serde_json::to_value(self).unwrap_or_default();
         if let Some(fields) = fields.as_object_mut() {
@@ -93,7 +93,7 @@ impl Event {
     }
 }
 
-/// Sends one line without waiting: a log that does not read must not hold up an operator.
+/// Sends one line without blocking, so that a stalled log daemon cannot delay the operator.
 fn send(log: &Path, line: &str) -> io::Result<()> {
     let socket = UnixDatagram::unbound()?;
     socket.set_nonblocking(true)?;

@@ -1,24 +1,24 @@
-//! What time it is: the one place where `qctl` reads a clock for what it prints.
+//! Timestamps. This is the only place where `qctl` reads a clock for its output.
 
 use std::time::Duration;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-/// A moment as programs read it: RFC 3339 for people, monotonic nanoseconds for arithmetic.
+/// A timestamp in two forms: RFC 3339 for display, and monotonic nanoseconds for arithmetic.
 #[derive(Clone, Debug, serde::Serialize)]
 pub(crate) struct Moment {
     /// Wall clock, UTC, RFC 3339.
     pub(crate) time: String,
-    /// `CLOCK_BOOTTIME`: never steps, and counts a suspend.
+    /// `CLOCK_BOOTTIME`, which never steps and includes time spent suspended.
     pub(crate) monotonic_ns: u64,
 }
 
-/// Now.
+/// Returns the current time.
 pub(crate) fn now() -> Moment {
     at(since_boot())
 }
 
-/// A moment of the recent past, told by its time since the machine was started.
+/// Converts a recent time since boot to a timestamp.
 pub(crate) fn at(booted: Duration) -> Moment {
     Moment {
         time: ago(since_boot().saturating_sub(booted)),
@@ -26,13 +26,13 @@ pub(crate) fn at(booted: Duration) -> Moment {
     }
 }
 
-/// The wall clock so long ago, as [`Moment::time`] has it.
+/// Returns the wall-clock time `span` ago, in the format of [`Moment::time`].
 pub(crate) fn ago(span: Duration) -> String {
     let utc = OffsetDateTime::now_utc() - span;
     utc.format(&Rfc3339).unwrap_or_else(|_| utc.to_string())
 }
 
-/// The time since the machine was started, suspends included.
+/// Returns the time since boot, including time spent suspended.
 pub(crate) fn since_boot() -> Duration {
     nix::time::clock_gettime(nix::time::ClockId::CLOCK_BOOTTIME)
         .map(Duration::from)

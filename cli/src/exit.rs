@@ -1,7 +1,7 @@
-//! How the program ends: the exit codes, and how an answer of a disk becomes a code, a message and the
-//! next step.
+//! Exit codes, and the mapping from a disk's response to a code, a message and a next step.
 //!
-//! The meanings are those of sg3_utils where it has one. Every failure says whether anything was changed.
+//! The codes match those of sg3_utils where it has an equivalent. Every failure states whether
+//! anything was changed.
 
 use crate::report::Report;
 use crate::words::quoted;
@@ -12,12 +12,12 @@ use scsi::wire::status::Status;
 use serde_json::{Value, json};
 use std::process::ExitCode;
 
-/// Why the program ended.
+/// The program's exit status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Exit {
-    /// Done; a question was answered yes.
+    /// Success, or a positive result of a query.
     Done,
-    /// The arguments are wrong (clap's own 2 means "not ready" here).
+    /// The arguments are invalid. clap's default code 2 is not used, because it means "not ready".
     Usage,
     /// The disk is not ready, or busy.
     NotReady,
@@ -25,40 +25,40 @@ pub(crate) enum Exit {
     Medium,
     /// The disk refused the request.
     IllegalRequest,
-    /// A unit attention; a change is not retried behind the operator's back.
+    /// The disk reported a unit attention. A change is never retried silently.
     Attention,
-    /// The disk, or this way to it, does not have the command.
+    /// The disk or its transport does not support the command.
     Unsupported,
     /// The command was aborted.
     Aborted,
-    /// COMPARE AND WRITE did not compare, or what was written reads differently.
+    /// COMPARE AND WRITE found a mismatch, or written data read back differently.
     Miscompare,
     /// The disk or file could not be opened, read or written.
     CannotOpen,
-    /// Reservation conflict; the race was lost.
+    /// A reservation conflict, or another node won the race.
     Conflict,
-    /// Timed out; after a change: outcome unknown.
+    /// The operation timed out. If it was a change, its outcome is unknown.
     TimedOut,
-    /// The transport failed, or what it brought cannot be believed.
+    /// The transport failed or returned a malformed response.
     Transport,
-    /// A question was answered no; a check found the disk unfit.
+    /// A negative result of a query, or a check found the disk unfit.
     No,
     /// The object that was named does not exist.
     NoSuch,
-    /// It was the owner and lost the disk.
+    /// This node was the owner and lost the disk.
     Lost,
     /// A dangerous change without `--yes`.
     Unsafe,
-    /// Outcome unknown, not by time.
+    /// The outcome is unknown, for a reason other than a timeout.
     Unknown,
-    /// Keys of another cluster or of other times are on the disk.
+    /// The disk has keys of another cluster, or of nodes with different timings.
     Foreign,
     /// The status of the command that was run (128 + n on a signal).
     Command(u8),
 }
 
 impl Exit {
-    /// Every code of its own, in order: the table of the manual page.
+    /// All of the program's own codes in order, for the table in the manual page.
     pub(crate) const ALL: [Self; 19] = [
         Self::Done,
         Self::Usage,
@@ -81,7 +81,7 @@ impl Exit {
         Self::Foreign,
     ];
 
-    /// The number that the shell sees.
+    /// Returns the numeric exit code.
     pub(crate) const fn code(self) -> u8 {
         match self {
             Self::Done => 0,
@@ -107,7 +107,7 @@ impl Exit {
         }
     }
 
-    /// One line for the manual page.
+    /// Returns a one-line description for the manual page.
     pub(crate) const fn words(self) -> &'static str {
         match self {
             Self::Done => "done; yes",
@@ -145,14 +145,14 @@ impl From<Exit> for ExitCode {
 pub(crate) enum Outcome {
     /// Nothing was changed.
     None,
-    /// It may or may not have happened.
+    /// The change may or may not have taken effect.
     Unknown,
-    /// What was sent was performed, all of it or a part, and something went wrong afterwards.
+    /// The change took effect, completely or in part, before the failure occurred.
     Done,
 }
 
 impl Outcome {
-    /// As JSON spells it.
+    /// Returns the name used in JSON.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -161,7 +161,7 @@ impl Outcome {
         }
     }
 
-    /// What a person must be told.
+    /// Returns the warning to show the user, if any.
     pub(crate) const fn words(self) -> Option<&'static str> {
         match self {
             Self::None => None,
@@ -173,7 +173,7 @@ impl Outcome {
     }
 }
 
-/// A command that did not do what was asked: the code, what happened, and what to do next.
+/// A failed command's exit code, message and suggested next step.
 pub(crate) struct Failure {
     /// The exit code.
     pub(crate) exit: Exit,
@@ -183,12 +183,12 @@ pub(crate) struct Failure {
     pub(crate) message: String,
     /// What to do next.
     pub(crate) next: String,
-    /// What was found or done on the way (a plan, a change that was made).
+    /// A partial result, such as a plan or a change that was made.
     pub(crate) report: Option<Box<dyn Report>>,
 }
 
 impl Failure {
-    /// A failure that changed nothing.
+    /// Creates a failure that changed nothing.
     pub(crate) fn new(exit: Exit, message: impl Into<String>, next: impl Into<String>) -> Self {
         Self {
             exit,
@@ -199,26 +199,25 @@ impl Failure {
         }
     }
 
-    /// Wrong arguments that clap cannot see.
+    /// Creates a failure for invalid arguments that clap cannot detect.
     pub(crate) fn usage(message: impl Into<String>, next: impl Into<String>) -> Self {
         Self::new(Exit::Usage, message, next)
     }
 
-    /// With this outcome.
+    /// Sets the outcome.
     #[must_use]
     pub(crate) fn outcome(mut self, outcome: Outcome) -> Self {
         self.outcome = outcome;
         self
     }
 
-    /// With what was found or done on the way.
+    /// Attaches a partial result.
     #[must_use]
     pub(crate) fn with(mut self, report: impl Report + 'static) -> Self {
         self.report = Some(Box::new(report));
         self
     }
 
-    /// As a program reads it.
     pub(crate) fn json(&self) -> Value {
         json!({
             "code": self.exit.code(),
@@ -228,7 +227,7 @@ impl Failure {
         })
     }
 
-    /// The failure that not being able to open a disk is.
+    /// Converts an error from opening a disk.
     pub(crate) fn of_open(error: &OpenError) -> Self {
         let exit = match error {
             OpenError::BadName { .. }
@@ -247,9 +246,10 @@ impl Failure {
         Self::new(exit, error.to_string(), error.next_step())
     }
 
-    /// The failure that this answer to `verb` is; `None` when the verb was performed.
+    /// Converts the disk's response to `verb` into a failure. Returns `None` if the operation
+    /// succeeded.
     ///
-    /// `disk` is the name that the user gave, for the next step.
+    /// `disk` is the name that the user gave, and is used in the next step.
     pub(crate) fn of_answer(verb: &Verb, answer: &Answer, disk: &str) -> Option<Self> {
         let name = verb.name();
         Some(match answer {
@@ -397,7 +397,7 @@ fn held_by(holder: Option<&Reservation>) -> String {
     }
 }
 
-/// The code of a sense key (SPC-4 4.5.6), as sg3_utils maps them.
+/// Maps a sense key (SPC-4 4.5.6) to an exit code, as sg3_utils does.
 fn of_sense(sense: &Sense) -> Exit {
     match (sense.key, sense.asc) {
         (0x2, _) => Exit::NotReady,
@@ -410,7 +410,7 @@ fn of_sense(sense: &Sense) -> Exit {
     }
 }
 
-/// The code of an NVMe status (NVMe 2.0 figure "Generic Command Status Values").
+/// Maps an NVMe status (NVMe 2.0 figure "Generic Command Status Values") to an exit code.
 fn of_nvme(status: u16) -> Exit {
     match status & 0x7ff {
         0x001 => Exit::Unsupported,

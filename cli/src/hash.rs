@@ -1,6 +1,7 @@
-//! A number that follows from some bytes, the same on every host and for ever: hosts and disks remember things by it.
+//! A stable hash. It must be the same on every host and in every version, because hosts and disks
+//! store values derived from it.
 
-/// FNV-1a, 64 bits.
+/// Computes 64-bit FNV-1a.
 pub(crate) fn fnv1a64(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)

@@ -1,13 +1,14 @@
-//! What SIGINT and SIGTERM do to a verb that changes a disk.
+//! SIGINT and SIGTERM handling for commands that change a disk.
 //!
-//! * Before a change is sent they end the program as they always do.
-//! * While a change is under way the first one is noted and the verb finishes its read-back; the second
-//!   ends the program at once with 112, outcome unknown.
-//! * A stream or a hold ends at the first one, in order.
-//! * What is being made is taken away again ([`Undoing`]).
+//! * Before a change is sent, a signal terminates the program as usual.
+//! * During a change, the first signal is recorded and the command finishes its read-back. A second
+//!   signal exits immediately with 112 (outcome unknown).
+//! * A stream or a hold stops cleanly at the first signal.
+//! * A partly created object is removed ([`UndoOnSignal`]).
 //!
-//! The signals are blocked in every thread and taken by one thread of their own, so nothing here runs in
-//! a signal handler. [`Interrupts::catch`] must therefore come before any other thread.
+//! The signals are blocked in every thread and received by a dedicated thread, so no code here runs
+//! in a signal handler. [`Interrupts::catch`] must therefore be called before any other thread
+//! starts.
 
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output;
@@ -15,22 +16,23 @@ use nix::sys::signal::{SigSet, Signal};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// What the next signal does.
+/// How the next signal is handled.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 enum State {
-    /// It ends the program.
+    /// A signal terminates the program.
     #[default]
     Idle,
-    /// It is only noted.
+    /// A signal is only recorded.
     Armed,
-    /// One was noted.
+    /// A signal has been recorded.
     Noted,
 }
 
-/// A wait looks at its clock so often: while the host is suspended only that goes on.
+/// Interval at which a wait checks the boot clock, which, unlike the wait's own timer, advances
+/// while the host is suspended.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The signals of this program from now on.
+/// A handle to the program's signal handling.
 pub(crate) struct Interrupts(Arc<Shared>);
 
 #[derive(Default)]
@@ -46,12 +48,12 @@ impl Shared {
 }
 
 impl Interrupts {
-    /// Takes SIGINT and SIGTERM from now on. Comes before any other thread of the program.
+    /// Starts handling SIGINT and SIGTERM. Must be called before any other thread starts.
     pub(crate) fn catch(json: bool) -> Self {
         Self::of(SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM]), json)
     }
 
-    /// Like [`Self::catch`], and takes SIGHUP too, unless it is ignored, as under `nohup`.
+    /// Like [`Self::catch`], but also handles SIGHUP unless it is ignored, as under `nohup`.
     pub(crate) fn catch_with_hangup(json: bool) -> Self {
         let mut signals = SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM]);
         if is_ignored(Signal::SIGHUP) == Some(false) {
@@ -69,22 +71,22 @@ impl Interrupts {
         Self(shared)
     }
 
-    /// From now on the first signal is only noted.
+    /// Records the next signal instead of terminating the program.
     pub(crate) fn arm(&self) {
         *self.0.state() = State::Armed;
     }
 
-    /// From now on a signal ends the program again. Returns whether one came since [`Self::arm`].
+    /// Lets signals terminate the program again. Returns whether one arrived since [`Self::arm`].
     pub(crate) fn disarm(&self) -> bool {
         std::mem::take(&mut *self.0.state()) == State::Noted
     }
 
-    /// Has a signal come since [`Self::arm`]?
+    /// Returns whether a signal has arrived since [`Self::arm`].
     pub(crate) fn came(&self) -> bool {
         *self.0.state() == State::Noted
     }
 
-    /// Waits that long, or until a signal comes.
+    /// Waits for `span`, or until a signal arrives.
     pub(crate) fn wait(&self, span: Duration) {
         let end = crate::clock::since_boot() + span;
         let mut state = self.0.state();
@@ -99,14 +101,15 @@ impl Interrupts {
     }
 }
 
-/// What a signal undoes, in a verb that makes something: it says what is left, and the program ends.
+/// A cleanup action that runs on a signal before the program exits. Returns a description of what
+/// remains.
 type Undo = Box<dyn FnOnce() -> String + Send>;
 
-/// The signals of a verb that makes something which is of no use until it is finished.
+/// Signal handling for a command that creates something which is useless until it is complete.
 pub(crate) struct Undoing(Arc<Mutex<Option<Undo>>>);
 
 impl Undoing {
-    /// Takes SIGINT and SIGTERM from now on. Comes before any other thread of the program.
+    /// Starts handling SIGINT and SIGTERM. Must be called before any other thread starts.
     pub(crate) fn catch(json: bool) -> Self {
         let undo = Arc::new(Mutex::new(None::<Undo>));
         let signals = SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM]);
@@ -115,7 +118,8 @@ impl Undoing {
             std::thread::spawn(move || {
                 let Ok(signal) = signals.wait() else { return };
                 let status = 128 + signal as u8;
-                // Held to the end: what is being made is not finished meanwhile.
+                // Hold the lock until exit, so that the main thread cannot mark the work as
+                // finished meanwhile.
                 let mut undo = undo.lock().unwrap_or_else(PoisonError::into_inner);
                 if let Some(undo) = undo.take() {
                     let left = undo();
@@ -132,18 +136,19 @@ impl Undoing {
         Self(undo)
     }
 
-    /// From now on a signal does this first.
+    /// Sets the cleanup action to run on a signal.
     pub(crate) fn begin(&self, undo: impl FnOnce() -> String + Send + 'static) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(undo));
     }
 
-    /// It is finished, and stays.
+    /// Removes the cleanup action, because the work is complete.
     pub(crate) fn finished(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 }
 
-/// Whether this process ignores the signal. Once it is blocked, it is delivered even then.
+/// Returns whether this process ignores `signal`. A blocked signal is received even if it is
+/// ignored.
 fn is_ignored(signal: Signal) -> Option<bool> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let mask = status
@@ -163,7 +168,7 @@ fn take(signals: &SigSet, shared: &Shared, json: bool) {
                 *state = State::Noted;
                 shared.noted.notify_all();
             }
-            // A terminal that closes may send it twice: through the shell and through the kernel.
+            // A closing terminal may send SIGHUP twice: through the shell and through the kernel.
             State::Noted if signal == Signal::SIGHUP => {}
             State::Noted => {
                 let failure = Failure::new(

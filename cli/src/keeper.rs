@@ -1,4 +1,5 @@
-//! `qctl` in its hidden roles: the keeper of one command, the monitor of a cluster node's groups, the worker of a resource.
+//! `qctl` in its hidden roles: the keeper of one command, the monitor of a cluster node's groups,
+//! the worker of a resource.
 
 use crate::exit::{Exit, Failure};
 use clap::Parser;
@@ -11,10 +12,10 @@ use std::os::fd::RawFd;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// What this program is when another process of it has started it.
+/// The role in which one `qctl` process starts another.
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Role {
-    /// The keeper of a command, between qctl and it
+    /// The keeper that supervises a command for qctl
     #[command(name = keeper::ROLE, hide = true)]
     Keeper(Args),
     /// The monitor of the groups that a cluster node runs
@@ -25,7 +26,7 @@ pub(crate) enum Role {
     Worker(WorkerArgs),
 }
 
-/// The hidden roles without the other commands.
+/// A parser for only the hidden roles.
 #[derive(clap::Parser)]
 struct Alone {
     #[command(subcommand)]
@@ -33,8 +34,9 @@ struct Alone {
 }
 
 impl Role {
-    /// The role that these arguments name in good order. A node has a process in such a role for each resource, and to read its
-    /// arguments beside the words of the whole program would take it more time and memory than anything else that it does.
+    /// Parses the arguments as a hidden role, if they are valid for one. This avoids the full
+    /// parser, which would dominate the time and memory use of these processes, and a node has one
+    /// for each resource.
     pub(crate) fn of(arguments: &[OsString]) -> Option<Self> {
         let first = arguments.get(1)?;
         [keeper::ROLE, monitor::ROLE, worker::ROLE]
@@ -57,25 +59,25 @@ impl Role {
 /// The keeper of a command.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Args {
-    /// The descriptor of the socket to whoever started it
+    /// The descriptor of the socket to the parent process
     #[arg(long)]
     channel: RawFd,
-    /// The command may run until then
+    /// The deadline until which the command may run
     #[arg(long)]
     until_ns: u64,
-    /// The descriptor of the memory in which that is moved on
+    /// The descriptor of the shared memory in which the deadline is extended
     #[arg(long)]
     deadline: Option<RawFd>,
-    /// Then it gets TERM, and after this time KILL
+    /// At the deadline, send TERM, and KILL after this time
     #[arg(long, required_unless_present = "freeze")]
     loss_grace_ns: Option<u64>,
-    /// Then it stands still
+    /// At the deadline, freeze the command
     #[arg(long)]
     freeze: bool,
-    /// Where the command begins
+    /// The command's working directory
     #[arg(long)]
     directory: Option<PathBuf>,
-    /// Its control group
+    /// The command's control group
     #[arg(long)]
     cgroup: Option<PathBuf>,
     /// The command
@@ -84,7 +86,7 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// Keeps the command until nothing of it is left.
+    /// Supervises the command until all its processes have exited.
     pub(crate) fn run(self) -> Result<Exit, Failure> {
         let grace = self.loss_grace_ns.map(Duration::from_nanos);
         let charge = Charge {
@@ -104,22 +106,23 @@ impl Args {
 /// The monitor of a node's groups.
 #[derive(clap::Args, Debug)]
 pub(crate) struct MonitorArgs {
-    /// Where services find it
+    /// The socket to which services connect
     #[arg(long)]
     socket: PathBuf,
-    /// Freeze by signals, also where there are control groups
+    /// Freeze with signals, even if control groups are available
     #[arg(long)]
     without_cgroups: bool,
-    /// Stop every group of the monitor that runs there, and the monitor: for a machine that loses its program
+    /// Stop the monitor at this socket and all its groups, for a machine from which qctl is being
+    /// removed
     #[arg(long)]
     end: bool,
 }
 
-/// What is stopped for good gets this time before it is killed.
+/// Grace period before `--end` kills the groups.
 const END_GRACE: Duration = Duration::from_secs(20);
 
 impl MonitorArgs {
-    /// Keeps groups until there are none, and nobody speaks to it.
+    /// Runs the monitor until it has neither groups nor clients.
     pub(crate) fn run(self) -> Result<Exit, Failure> {
         if self.end {
             let ended = end_everything(&self.socket, END_GRACE);
@@ -142,16 +145,16 @@ impl MonitorArgs {
     }
 }
 
-/// The worker of one resource. What it is to do stands in its environment.
+/// The worker of one resource, configured through its environment.
 #[derive(clap::Args, Debug)]
 pub(crate) struct WorkerArgs {
-    /// Take away what a dead worker has left
+    /// Clean up after a dead worker
     #[arg(long)]
     clear: bool,
 }
 
 impl WorkerArgs {
-    /// Starts the resource, looks at it, and stops it at TERM.
+    /// Starts the resource, monitors it, and stops it on TERM.
     pub(crate) fn run(self) -> Result<Exit, Failure> {
         worker::work(self.clear).map_err(|why| {
             let next = "this is a hidden part of qctl, whose monitor starts it";

@@ -1,30 +1,30 @@
 //! `qctl`: arbitrate and inspect quorum disks.
 //!
-//! The whole program on one page: parse, run one command, end with one code. A command asks the crates
-//! and returns a value; [`output`] is the only place that prints it.
+//! The program parses its arguments, runs one command and exits with one code. A command calls the
+//! library crates and returns a value, which only [`output`] prints.
 //!
-//! | module | what it is |
+//! | module | purpose |
 //! |---|---|
-//! | [`disk`] | the noun `disk` and its verbs |
-//! | [`log`] | the noun `log` and its verbs |
-//! | [`arbitrate`] | take a disk, keep it, run a command while it is ours |
-//! | [`cluster`] | nodes, groups and the database of a cluster; its service |
-//! | [`demo`] | the main job on an emulated disk |
-//! | [`contest`] | contenders and a target as processes, for the demo and the benches |
-//! | [`mod@bench`] | how long a disk takes, and arbitration on it |
-//! | [`sim`] | the machines on a virtual clock, and their waiting times |
-//! | [`target`] | serve an emulated shared disk over iSCSI |
-//! | [`pacemaker`] | agents for Pacemaker: a fence agent, and a resource agent of a quorum disk |
-//! | [`metrics`] | what a monitoring system asks for |
-//! | [`keeper`] | the keeper of a command, and the monitor of a cluster node: hidden roles |
-//! | [`args`] | arguments as values: keys, types, durations, WWID prefixes |
-//! | [`named`] | arguments whose names a shell can complete |
-//! | [`exit`] | the exit codes, and how an answer of a disk becomes one with a message and a next step |
+//! | [`disk`] | `qctl disk` and its subcommands |
+//! | [`log`] | `qctl log` and its subcommands |
+//! | [`arbitrate`] | takes and defends a disk, and runs a command while owning it |
+//! | [`cluster`] | a cluster's nodes, groups, database and service |
+//! | [`demo`] | demonstrates arbitration on an emulated disk |
+//! | [`contest`] | contender and target processes for the demo and the benchmarks |
+//! | [`mod@bench`] | measures disk latency and arbitration times |
+//! | [`sim`] | runs the state machines on a virtual clock, and computes their waiting times |
+//! | [`target`] | serves an emulated shared disk over iSCSI |
+//! | [`pacemaker`] | a fence agent and a quorum disk resource agent for Pacemaker |
+//! | [`metrics`] | metrics for monitoring systems |
+//! | [`keeper`] | hidden roles: a command's keeper and a cluster node's monitor |
+//! | [`args`] | argument parsers: keys, types, durations, WWID prefixes |
+//! | [`named`] | arguments with values that a shell can complete |
+//! | [`exit`] | exit codes; maps a disk's response to a code, a message and a next step |
 //! | [`output`] | text or JSON: results on stdout, messages on stderr |
-//! | [`program`] | a command to run, looked for before anything is changed |
-//! | [`text_file`] | a text file as editors save it |
-//! | [`audit`] | one event for every change |
-//! | [`schema`], [`manual`], [`version`] | what `qctl` says about itself |
+//! | [`program`] | locates the command to run before anything is changed |
+//! | [`text_file`] | reads text files as editors save them |
+//! | [`audit`] | logs one event for every change |
+//! | [`schema`], [`manual`], [`version`] | JSON schemas, manual pages and version information |
 
 mod arbitrate;
 mod args;
@@ -70,7 +70,7 @@ struct Cli {
     command: Command,
 }
 
-/// What every command understands.
+/// Options that every command accepts.
 #[derive(clap::Args, Clone, Debug)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
@@ -86,7 +86,8 @@ pub(crate) struct Global {
     /// The name of this iSCSI initiator, for iscsi://… disks
     #[arg(long, global = true, value_name = "IQN", env = "QCTL_INITIATOR")]
     initiator: Option<String>,
-    /// The file with CHAP names and secrets, for iscsi://… disks (its format: `qctl target serve --help`)
+    /// The file with CHAP names and secrets, for iscsi://… disks (its format:
+    /// `qctl target serve --help`)
     #[arg(long, global = true, value_name = "FILE", env = "QCTL_CHAP_FILE")]
     chap_file: Option<std::path::PathBuf>,
     /// Ask the cluster node HOST (or USER@HOST) through ssh
@@ -195,11 +196,11 @@ impl Command {
     }
 }
 
-/// What a command works with.
+/// The context in which a command runs.
 pub(crate) struct Context {
-    /// Where it prints.
+    /// The destination of results and messages.
     pub(crate) output: Output,
-    /// The options that every command understands.
+    /// The global options.
     pub(crate) global: Global,
 }
 
@@ -220,7 +221,7 @@ fn main() -> ExitCode {
         global: cli.global,
     };
     let redirection = context.global.ssh.as_deref().map(|destination| {
-        // They have been parsed once, so this does not fail.
+        // Cannot fail: the arguments have already been parsed once.
         let typed = Cli::command().get_matches_from(&arguments);
         cluster::Redirection::begin(destination, &typed)
     });

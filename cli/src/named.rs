@@ -1,4 +1,5 @@
-//! Arguments with names that a shell can complete, and other forms beside them that it cannot.
+//! Parsers for arguments that accept both named values, which a shell can complete, and other
+//! forms.
 
 use clap::builder::{PossibleValue, StringValueParser, TypedValueParser, ValueParserFactory};
 use clap::error::Error;
@@ -10,7 +11,7 @@ use scsi::logical_unit::Behaviour;
 use scsi::reservation::ReservationType;
 use std::ffi::OsStr;
 
-/// Reads an argument with `read`; help and completions know the `names`.
+/// Parses an argument with `read`, and lists `names` in help and completions.
 #[derive(Clone, Copy)]
 pub(crate) struct Named<T> {
     read: fn(&str) -> Result<T, String>,
@@ -32,7 +33,7 @@ impl<T: Clone + Send + Sync + 'static> TypedValueParser for Named<T> {
     }
 }
 
-/// A reservation type: `we-ro`, and `scsi:5` or `nvme:3` beside it.
+/// Returns the parser for a reservation type, such as `we-ro`, `scsi:5` or `nvme:3`.
 pub(crate) fn kind() -> Named<ReservationType> {
     Named {
         read: crate::args::kind,
@@ -43,7 +44,7 @@ pub(crate) fn kind() -> Named<ReservationType> {
     }
 }
 
-/// The protocol that times are for.
+/// Returns the parser for the protocol that timings apply to.
 pub(crate) fn mode() -> Named<Mode> {
     Named {
         read: crate::args::mode,
@@ -51,7 +52,8 @@ pub(crate) fn mode() -> Named<Mode> {
     }
 }
 
-/// What `target serve --behaviour` takes: a behaviour, a quirk, or several with commas, which no completion can list.
+/// Returns the parser for `target serve --behaviour`: a behaviour, a quirk, or a comma-separated
+/// list. Lists cannot be completed.
 pub(crate) fn manners<T>(read: fn(&str) -> Result<T, String>) -> Named<T> {
     Named {
         read,
@@ -63,7 +65,7 @@ pub(crate) fn manners<T>(read: fn(&str) -> Result<T, String>) -> Named<T> {
     }
 }
 
-/// A profile of times by its name.
+/// A timing profile, given by name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ProfileArg(pub(crate) Profile);
 

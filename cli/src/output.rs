@@ -1,10 +1,11 @@
-//! The one place that prints.
+//! The only module that prints.
 //!
 //! Rules:
-//! * results go to stdout, messages to stderr;
-//! * with `--json` a command prints one document (pretty), a stream prints one document a line; an error
-//!   is a document too, on stdout, with `error.code` the exit code;
-//! * a closed pipe is not an error: what is left is not printed, and the exit code stays the command's.
+//! * Results go to stdout, and messages to stderr.
+//! * With `--json`, a command prints one pretty-printed document, and a stream prints one document
+//!   per line. An error is also a document on stdout, with the exit code in `error.code`.
+//! * A closed pipe is not an error: the remaining output is dropped and the exit code is
+//!   unaffected.
 
 use crate::exit::{Exit, Failure};
 pub(crate) use crate::report::Report;
@@ -19,21 +20,21 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::str::FromStr;
 
-/// Headings and names.
+/// Style for headings and names.
 pub(crate) const STRONG: Style = Style::new().bold();
-/// What is as it should be.
+/// Style for healthy states.
 pub(crate) const GOOD: Style = AnsiColor::Green.on_default();
-/// What needs a look.
+/// Style for warnings.
 pub(crate) const WARN: Style = AnsiColor::Yellow.on_default();
-/// What is wrong.
+/// Style for errors.
 pub(crate) const BAD: Style = AnsiColor::Red.on_default().bold();
-/// What can be skipped.
+/// Style for minor details.
 pub(crate) const FAINT: Style = Style::new().dimmed();
 
 /// When text is coloured.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub(crate) enum Colour {
-    /// When a terminal watches
+    /// When the output is a terminal
     Auto,
     /// Always
     Always,
@@ -41,16 +42,16 @@ pub(crate) enum Colour {
     Never,
 }
 
-/// Where results go that a command's own output must not be mixed with.
+/// The destination of results that must not be mixed with a child command's output.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Results {
-    /// Where they always go.
+    /// Standard output, the usual destination.
     Stdout,
-    /// Beside the messages.
+    /// Standard error, together with the messages.
     Stderr,
-    /// Nowhere; what went wrong is still said.
+    /// Results are discarded, but errors are still printed.
     Nowhere,
-    /// To the end of this file.
+    /// Results are appended to this file.
     File(PathBuf),
 }
 
@@ -68,7 +69,7 @@ impl FromStr for Results {
     }
 }
 
-/// A stream whose colours vanish where nobody watches.
+/// A stream that strips colours when it is not a terminal.
 type Stream = AutoStream<Box<dyn Write + Send>>;
 
 fn stream(raw: impl RawStream + Send + 'static, colour: Colour) -> Stream {
@@ -80,20 +81,20 @@ fn stream(raw: impl RawStream + Send + 'static, colour: Colour) -> Stream {
     AutoStream::new(Box::new(raw) as Box<dyn Write + Send>, choice)
 }
 
-/// Where the program prints.
+/// The program's output streams and format.
 pub(crate) struct Output {
     json: bool,
     colour: Colour,
     out: Stream,
     err: Stream,
-    /// Results are wanted by nobody.
+    /// Whether results are discarded.
     muted: bool,
-    /// Nobody reads stdout any more.
+    /// Whether the reader has closed stdout.
     closed: bool,
 }
 
 impl Output {
-    /// Prints JSON or text.
+    /// Creates an output that prints JSON or text.
     pub(crate) fn new(json: bool, colour: Colour) -> Self {
         Self {
             json,
@@ -105,7 +106,7 @@ impl Output {
         }
     }
 
-    /// From now on results go there: standard output is a command's.
+    /// Redirects further results to `to`, which leaves stdout to a child command.
     pub(crate) fn send_results(&mut self, to: &Results) -> Result<(), Failure> {
         self.muted = *to == Results::Nowhere;
         self.out = match to {
@@ -126,12 +127,12 @@ impl Output {
         Ok(())
     }
 
-    /// Is this for a program?
+    /// Returns whether the output format is JSON.
     pub(crate) fn is_json(&self) -> bool {
         self.json
     }
 
-    /// Has the reader of stdout gone? A stream that serves nobody else may end then.
+    /// Returns whether the reader has closed stdout. A stream with no other consumer may then stop.
     pub(crate) fn is_closed(&self) -> bool {
         self.closed
     }
@@ -145,7 +146,7 @@ impl Output {
         self.write(|out| report.text(out))
     }
 
-    /// Prints one event of a stream, and hands it on at once.
+    /// Prints one event of a stream and flushes it.
     pub(crate) fn event(&mut self, report: &dyn Report) -> Result<(), Failure> {
         if self.json {
             let document = Value::Object(document(Some(report), None));
@@ -154,37 +155,38 @@ impl Output {
         self.write(|out| report.text(out))
     }
 
-    /// Prints one look of many: where a person watches, in the place of the one before.
+    /// Prints one update of a repeated report. On a terminal, it replaces the previous update.
     pub(crate) fn page(&mut self, report: &dyn Report) -> Result<(), Failure> {
         if !self.json && can_draw(&io::stdout()) {
-            // Whether anybody reads shows when the report is printed.
+            // A closed stdout is detected when the report is printed.
             drop(io::stdout().write_all(b"\x1b[H\x1b[J"));
         }
         self.event(report)
     }
 
-    /// Prints text that is the same for people and programs (a schema, completions, a manual page).
+    /// Prints text that `--json` does not affect: a schema, completions or a manual page.
     pub(crate) fn raw(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         self.write(|out| out.write_all(bytes))
     }
 
-    /// Says something to whoever watches; programs need not read it.
+    /// Prints a message for the user, which programs can ignore.
     pub(crate) fn message(&mut self, text: &str) {
-        // A message that nobody can receive is no reason to stop.
+        // Failing to print a message is not fatal.
         drop(writeln!(self.err, "qctl: {text}"));
     }
 
-    /// Says how far it is, in place of what it said last, where a person watches; an empty text takes it away.
+    /// Replaces the progress line if stderr is a terminal. An empty `text` clears the line.
     pub(crate) fn progress(&mut self, text: &str) {
         if can_draw(&io::stderr()) {
             let mut err = io::stderr().lock();
-            // A line that is wider than the terminal is cut off: what wraps could not be taken away. Not through the stream, which
-            // drops every escape where no colours are wanted. Progress that nobody can see is no reason to stop.
+            // Disable wrapping, because a wrapped line could not be erased. Bypass the stream,
+            // which strips all escapes when colours are off. Failing to print progress is not
+            // fatal.
             drop(write!(err, "\r\x1b[K\x1b[?7l{text}\x1b[?7h").and_then(|()| err.flush()));
         }
     }
 
-    /// Ends the program with the code of what happened.
+    /// Prints the failure, if any, and returns the program's exit code.
     pub(crate) fn end(mut self, ending: Result<Exit, Failure>) -> ExitCode {
         match ending {
             Ok(exit) => exit.into(),
@@ -198,7 +200,7 @@ impl Output {
     fn failure(&mut self, failure: &Failure) {
         let report = failure.report.as_deref();
         if self.json {
-            // Where results go nowhere this goes to stderr.
+            // If results are discarded, the error document goes to stderr.
             self.muted = false;
             let document = Value::Object(document(report, Some(failure)));
             drop(self.write(|out| writeln!(out, "{document:#}")));
@@ -232,17 +234,17 @@ impl Output {
     }
 }
 
-/// Can text that stands there be written over?
+/// Returns whether `terminal` supports overwriting text.
 fn can_draw(terminal: &impl IsTerminal) -> bool {
     terminal.is_terminal() && std::env::var_os("TERM").is_some_and(|term| term != "dumb")
 }
 
-/// Prints what clap says about the arguments: help and version are results, the rest is a usage error.
+/// Prints a clap error. Help and version text are results, and anything else is a usage error.
 pub(crate) fn usage(error: &clap::Error) -> ExitCode {
     let json = std::env::args_os().any(|arg| arg == "--json");
     let here = other_tool(error);
     if !error.use_stderr() || !json && here.is_none() {
-        // The terminal may be gone; the code says it all the same.
+        // Even if the terminal is gone, the exit code reports the outcome.
         drop(error.print());
     } else {
         let text = error.render().to_string();
@@ -261,7 +263,8 @@ pub(crate) fn usage(error: &clap::Error) -> ExitCode {
     }
 }
 
-/// Our command for what other tools call otherwise. What is spelled like it may be the opposite: `move` and `remove`.
+/// Returns our equivalent of another tool's subcommand. A suggestion based on spelling could mean
+/// the opposite, as with `move` and `remove`.
 fn other_tool(error: &clap::Error) -> Option<String> {
     let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand) else {
         return None;
@@ -270,14 +273,14 @@ fn other_tool(error: &clap::Error) -> Option<String> {
     let typed = typed.map(|word| word.to_string_lossy().into_owned());
     let typed: Vec<String> = typed.collect();
     let unknown = typed.iter().position(|one| one == word)?;
-    // What stands first may be the value of an option.
+    // Try each starting position, because the first words may be option values.
     let mut from = 0..=unknown;
     from.find_map(|from| crate::manual::hint(typed.get(from..)?))
 }
 
-/// Prints a line of `--trace`, from whatever thread the device lives on.
+/// Prints a line of `--trace`. May be called from any device thread.
 pub(crate) fn trace(text: &str) {
-    // A trace that nobody can receive is no reason to stop.
+    // Failing to print a trace is not fatal.
     drop(writeln!(io::stderr().lock(), "{text}"));
 }
 
@@ -286,12 +289,12 @@ pub(crate) fn warning(text: &str) {
     trace(&format!("qctl: warning: {text}"));
 }
 
-/// Prints a failure from outside the normal way down: the program ends at once afterwards.
+/// Prints a failure outside the normal return path, just before the program exits.
 pub(crate) fn last_words(json: bool, failure: &Failure) {
     Output::new(json, Colour::Auto).failure(failure);
 }
 
-/// The JSON document of a result, a failure, or both.
+/// Builds the JSON document for a result, a failure, or both.
 pub(crate) fn document(
     report: Option<&dyn Report>,
     failure: Option<&Failure>,

@@ -1,21 +1,21 @@
-//! A command that runs once a disk is ours: looked for before the disk is touched, so that a slip of the pen costs nobody
-//! a reset or a failover.
+//! Validates the command that will run once the disk is owned. This happens before the disk is
+//! touched, so that a typo cannot cause a reset or a failover.
 
 use crate::exit::{Exit, Failure};
 use nix::unistd::{AccessFlags, access};
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
-/// What a shell answers for a program that is not there.
+/// The shell's exit code for a missing program.
 const NOT_FOUND: Exit = Exit::Command(127);
 
-/// And for one that cannot be executed.
+/// The shell's exit code for a program that cannot be executed.
 const NOT_EXECUTABLE: Exit = Exit::Command(126);
 
-/// Where programs are when the environment does not say (execvp(3)).
+/// The search path if `PATH` is unset (execvp(3)).
 const PATH: &str = "/bin:/usr/bin";
 
-/// Refuses `--` with nothing behind it.
+/// Rejects a trailing `--` without a command.
 pub(crate) fn refuse_none(command: &[OsString]) -> Result<(), Failure> {
     let ends_there = std::env::args_os()
         .next_back()
@@ -58,7 +58,7 @@ enum Lookup {
     No,
 }
 
-/// As execvp(3) looks.
+/// Searches for `program` as execvp(3) does.
 fn look(program: &OsStr, path: &OsStr) -> Lookup {
     let by_its_path = program.as_encoded_bytes().contains(&b'/');
     let folders = if by_its_path {
@@ -97,7 +97,7 @@ mod tests {
         assert_eq!(look("sh", "/nowhere"), Lookup::No);
         assert_eq!(look("/bin/sh", "/nowhere"), Lookup::Yes);
         assert_eq!(look("/bin/no-such-program", "/bin"), Lookup::No);
-        // A folder is no program.
+        // A directory is not a program.
         assert_eq!(look("/bin", "/"), Lookup::No);
         let text = "/etc/passwd";
         assert_eq!(look(text, "/bin"), Lookup::NotExecutable(text.into()));

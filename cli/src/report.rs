@@ -1,14 +1,14 @@
-//! What a command prints, whoever prints it.
+//! The trait for command results, independent of where they are printed.
 
 use serde_json::Value;
 use std::io::{self, Write};
 
-/// What a command found or did: printed as text for people or as JSON for programs.
+/// The result of a command, printable as text or JSON.
 pub(crate) trait Report {
-    /// The name of its schema, as `qctl schema NAME` knows it.
+    /// Returns the schema name, as accepted by `qctl schema NAME`.
     fn schema(&self) -> &'static str;
-    /// The document, an object, without `schema` and `error`.
+    /// Returns the JSON object, without the `schema` and `error` fields.
     fn json(&self) -> Value;
-    /// The text.
+    /// Writes the result as text.
     fn text(&self, page: &mut dyn Write) -> io::Result<()>;
 }

@@ -1,13 +1,14 @@
 //! `qctl schema`: the JSON schemas of everything that `--json` prints.
 //!
-//! The files share definitions, in `common.json`. What is printed stands alone: it has those that it needs in itself.
+//! The schema files share the definitions in `common.json`. A printed schema is self-contained,
+//! because it includes the definitions that it needs.
 
 use crate::Context;
 use crate::exit::{Exit, Failure};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
-/// A schema by its name: the file of that name.
+/// Pairs a schema name with the contents of its file.
 macro_rules! schema {
     ($name:literal) => {
         ($name, include_str!(concat!("../schemas/", $name, ".json")))
@@ -100,7 +101,7 @@ Examples:
 Every document names its schema and its version in the field \"schema\"
 (\"disk-show/1\").")]
 pub(crate) struct Args {
-    /// Its name; without it, all names are listed
+    /// The schema to print; if omitted, all names are listed
     name: Option<String>,
 }
 
@@ -139,11 +140,11 @@ impl Args {
     }
 }
 
-/// How a file refers to what the files share, and how a schema that stands alone does.
+/// The `$ref` prefixes of shared and of local definitions.
 const SHARED: &str = "urn:qctl:schema:common#/$defs/";
 const OWN: &str = "#/$defs/";
 
-/// The schema with all that it refers to in itself.
+/// Returns the schema together with all shared definitions that it references.
 fn alone(text: &str) -> Value {
     let shared = parsed(include_str!("../schemas/common.json"));
     let mut schema = parsed(text);
@@ -170,11 +171,11 @@ fn alone(text: &str) -> Value {
 }
 
 fn parsed(text: &str) -> Value {
-    // A test reads every one of them.
+    // A test checks that every schema parses.
     serde_json::from_str(text).unwrap_or_default()
 }
 
-/// Makes references to what the files share references into the schema itself, and notes their names.
+/// Rewrites references to shared definitions as local ones, and collects their names in `wanted`.
 fn take_home(schema: &mut Value, wanted: &mut BTreeSet<String>) {
     match schema {
         Value::Object(fields) => {
@@ -199,7 +200,7 @@ mod tests {
     use serde_json::Value;
     use std::collections::BTreeSet;
 
-    /// The service's answers that `--json` prints as they are, and where each is published.
+    /// The service responses that `--json` prints unchanged, each with its schema and JSON pointer.
     const ANSWERS: [(&str, &str, &str); 11] = [
         ("Status", "cluster-status", ""),
         ("Check", "cluster-check", ""),
@@ -218,7 +219,8 @@ mod tests {
         schema["properties"].as_object().unwrap().keys().collect()
     }
 
-    /// The files are a released contract, and stricter than the types. A field that is seldom set would be missed by other tests.
+    /// The schema files are a released contract, and stricter than the types. Other tests would
+    /// miss a field that is rarely set.
     #[test]
     fn every_field_of_an_answer_is_in_its_published_schema() {
         let generated = quorum::service::requests::openapi::description();

@@ -5,8 +5,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// The text of this file, or of standard input for `-`. Bytes that are not UTF-8 become replacement characters, so that a Latin-1
-/// letter in a comment does no harm; the caller refuses them in values.
+/// Reads a file, or standard input for `-`. Invalid UTF-8 becomes replacement characters, so that a
+/// Latin-1 letter in a comment is harmless. The caller rejects them in values.
 pub(crate) fn read(path: &Path, bytes_max: usize) -> Result<String, Failure> {
     let name = name(path);
     let mut bytes = Vec::new();
@@ -37,7 +37,7 @@ pub(crate) fn read(path: &Path, bytes_max: usize) -> Result<String, Failure> {
     Ok(text)
 }
 
-/// What messages call this file.
+/// Returns the name of the file for use in messages.
 pub(crate) fn name(path: &Path) -> String {
     if path == Path::new("-") {
         return "standard input".to_owned();

@@ -1,18 +1,19 @@
-//! What codes of the standards mean, in words for an operator.
+//! Human-readable descriptions of SCSI codes and commands.
 
 use quorum_core::arbitration::KeyParts;
 use scsi::reservation::{Attention, AttentionKind, Key, RegisterOptions, Verb};
 use std::borrow::Cow;
 use std::fmt::Display;
 
-/// A name as a shell takes it back from a line that is copied: `emu:q?nexus=a` has a character that a shell looks at.
+/// Quotes a name so that it can be pasted into a shell. For example, `emu:q?nexus=a` contains a
+/// metacharacter.
 pub(crate) fn quoted(name: impl Display) -> String {
     let name = name.to_string();
-    // What no shell can be told, a name with a zero byte, opens nothing either.
+    // Quoting fails only on a NUL byte, and such a name cannot be opened anyway.
     shlex::try_quote(&name).map_or_else(|_| name.clone(), Cow::into_owned)
 }
 
-/// What an attention says happened.
+/// Describes the event that a unit attention reports.
 pub(crate) const fn attention(attention: Attention) -> &'static str {
     match attention.kind() {
         AttentionKind::PowerOn => "power on or reset: everything volatile is gone",
@@ -28,7 +29,7 @@ pub(crate) const fn attention(attention: Attention) -> &'static str {
     }
 }
 
-/// The short name of an attention's kind, as JSON spells it.
+/// Returns the JSON name of a unit attention's kind.
 pub(crate) const fn attention_name(attention: Attention) -> &'static str {
     match attention.kind() {
         AttentionKind::PowerOn => "power-on",
@@ -42,7 +43,7 @@ pub(crate) const fn attention_name(attention: Attention) -> &'static str {
     }
 }
 
-/// Whose a key is, where it is of the kind that this cluster's arbiters register.
+/// Describes the key's owner, if the key has the format that arbiters register.
 pub(crate) fn key_owner(key: Key) -> Option<String> {
     KeyParts::decode(key).map(|parts| {
         format!(
@@ -52,7 +53,7 @@ pub(crate) fn key_owner(key: Key) -> Option<String> {
     })
 }
 
-/// A command with everything that it carries: what a plan and a report print.
+/// Formats a command with all its parameters, for plans and reports.
 pub(crate) fn verb(verb: &Verb) -> String {
     let key = |key: &Option<Key>| key.map_or_else(|| "0".to_owned(), |key| key.to_string());
     let carried = match verb {

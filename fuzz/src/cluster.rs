@@ -1,6 +1,6 @@
-//! The bodies over what the nodes of a cluster read: of each other, of a person's clipboard, of their own disks.
+//! Harnesses for a cluster node's inputs: datagrams from peers, pasted invitations and local files.
 //!
-//! Checksums would stop nearly every input. So each body makes them itself around what it is given.
+//! Checksums would reject nearly every input, so the harnesses compute valid ones.
 
 use data_encoding::BASE64URL_NOPAD;
 use quorum::service::invite::Token;
@@ -8,7 +8,7 @@ use quorum::service::store;
 use quorum_core::database::Database;
 use quorum_core::membership::Datagram;
 
-/// A heartbeat, grant or promise.
+/// Fuzzes the parser for heartbeats, grants and promises.
 pub fn cluster_datagram(data: &[u8]) -> bool {
     let Ok(datagram) = Datagram::from_bytes(data) else {
         return false;
@@ -18,7 +18,7 @@ pub fn cluster_datagram(data: &[u8]) -> bool {
     true
 }
 
-/// An invitation: as text, and as the fields that stand in one.
+/// Fuzzes the invitation parser, using `data` both as a token's text and as its encoded fields.
 pub fn cluster_invitation(data: &[u8]) -> bool {
     let text = str::from_utf8(data).unwrap_or_default();
     let fields = u16::try_from(data.len()).map(|length| {
@@ -37,9 +37,10 @@ pub fn cluster_invitation(data: &[u8]) -> bool {
     accepted
 }
 
-/// A node's copy of the database: two bytes with the length of the snapshot, the snapshot, and a transaction.
+/// Fuzzes the replica file parser. The input is a two-byte snapshot length, the snapshot and a
+/// transaction.
 pub fn cluster_copy(data: &[u8]) -> bool {
-    // As it is, with whatever sums it has.
+    // First parse the raw input, without fixing its checksums.
     drop(store::read(data, None));
     let Some((length, rest)) = data.split_first_chunk() else {
         return false;

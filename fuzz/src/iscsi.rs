@@ -1,4 +1,4 @@
-//! The bodies over [`scsi::iscsi`]: what a network peer may send, from both ends.
+//! Harnesses for [`scsi::iscsi`], covering input from both initiators and targets.
 
 use scsi::device::schedule::Schedule;
 use scsi::iscsi::keyring::Keyring;
@@ -10,10 +10,10 @@ use scsi::iscsi::{chap, initiator::Url};
 use scsi::logical_unit::{Config, LogicalUnit, Media, MediaError, MemoryMedia};
 use std::time::Duration;
 
-/// What a decoder of these bodies takes.
+/// The largest data segment that the harnesses' decoders accept.
 const DATA_BYTES_MAX: usize = 4096;
 
-/// A byte stream of either end, with the digests that its first byte says.
+/// Fuzzes the PDU decoder with a stream from either side. The first byte selects the digests.
 pub fn iscsi_pdu(data: &[u8]) -> bool {
     let Some((&first, stream)) = data.split_first() else {
         return false;
@@ -38,7 +38,8 @@ fn decoder(digests: Digests) -> Decoder {
     decoder
 }
 
-/// Whatever a frame is a value of is emitted to bytes of that value.
+/// Asserts that a frame that parses as a request or response round-trips. Returns whether it
+/// parsed.
 fn comes_back(frame: Frame, digests: Digests) -> bool {
     let again = |bytes: &[u8]| {
         let mut decoder = decoder(digests);
@@ -61,7 +62,7 @@ fn comes_back(frame: Frame, digests: Digests) -> bool {
     request.is_ok() || response.is_ok()
 }
 
-/// Text of logins, of secrets and of users.
+/// Fuzzes the text parsers: login keys, CHAP values, keyrings and URLs.
 pub fn iscsi_text(data: &[u8]) -> bool {
     if let Ok(text) = std::str::from_utf8(data) {
         drop(chap::decode(text));
@@ -80,7 +81,7 @@ pub fn iscsi_text(data: &[u8]) -> bool {
     answered.is_ok() && !answers.is_empty()
 }
 
-/// A whole target and what one client sends to it, from its login on. Accepted: it logs in.
+/// Feeds one client's byte stream to a complete target. Returns whether the client logged in.
 pub fn iscsi_target(data: &[u8]) -> bool {
     let config = Config::default();
     let blocks = config.blocks;
@@ -120,7 +121,7 @@ pub fn iscsi_target(data: &[u8]) -> bool {
     logged_in
 }
 
-/// Blocks in memory, held to the bounds of the unit.
+/// In-memory media that assert that every access is within the unit's bounds.
 struct Memory(MemoryMedia, u64);
 
 impl Memory {

@@ -1,17 +1,18 @@
-//! The bodies of the fuzz targets: one for each file of [`scsi::wire`], the state image of
-//! [`scsi::logical_unit`], what a network peer may send ([`scsi::iscsi`]), the schedules of [`scsi::device::schedule`],
-//! the regions of [`qlog`], and what the nodes of a cluster read.
+//! The fuzz harnesses. There is one for each file of [`scsi::wire`], and others cover the state
+//! image of [`scsi::logical_unit`], network input ([`scsi::iscsi`]), the schedules of
+//! [`scsi::device::schedule`], the regions of [`qlog`], and a cluster node's inputs.
 //!
-//! A body takes any bytes, parses them, and holds the parser to its word: it must not panic, must not
-//! bring back more than arrived, and what it accepted must be emitted to bytes that parse to the same
-//! value. It says whether anything was accepted, so that a corpus can be seen to reach both ends.
+//! A harness parses arbitrary bytes. The parser must not panic or return more data than it
+//! received, and every accepted value must round-trip through its encoding. The harness returns
+//! whether anything was accepted, so that tests can check that a corpus covers both outcomes.
 //!
-//! * Run as tests, on stable, over the kept corpus and a bounded set of mutations of it:
-//!   `cargo test -p fuzz`.
-//! * Run by libFuzzer: `cargo +nightly fuzz run --features libfuzzer cdb`. What it finds becomes a file
-//!   in `corpus/`, named after what was wrong.
+//! * `cargo test -p fuzz` runs the harnesses on stable, over the stored corpus and a bounded set of
+//!   mutations.
+//! * `cargo +nightly fuzz run --features libfuzzer cdb` runs one under libFuzzer. Each finding
+//!   becomes a file in `corpus/`, named after the bug.
 //!
-//! [`TARGETS`] is the one list; a test holds the manifest, `fuzz_targets/` and `corpus/` to it.
+//! [`TARGETS`] is the authoritative list. A test checks the manifest, `fuzz_targets/` and `corpus/`
+//! against it.
 
 mod cluster;
 mod iscsi;
@@ -34,7 +35,7 @@ pub use wire::{
     persistent_in, persistent_out, sense, transport_id, transport_id_text, vpd,
 };
 
-/// A target's name, and its body: were the bytes accepted by any of its parsers?
+/// A target's name and its harness, which returns whether any parser accepted the input.
 pub type Target = (&'static str, fn(&[u8]) -> bool);
 
 macro_rules! targets {

@@ -1,4 +1,4 @@
-//! The body over the state image of [`scsi::logical_unit`]: the file that an emulated disk is.
+//! The harness for the state image of [`scsi::logical_unit`], which is an emulated disk's file.
 
 use scsi::logical_unit::{Accepted, LogicalUnit, MemoryMedia, Nexus};
 use scsi::reservation::ResetScope;
@@ -6,11 +6,11 @@ use scsi::wire::cdb::{Access, BlockRange, Cdb, Command, PrInAction, PrOutAction}
 use scsi::wire::persistent_out::{BasicList, MoveList};
 use scsi::wire::transport_id::TransportId;
 
-/// A nexus that no image knows.
+/// An initiator that appears in no image.
 const STRANGER: TransportId = TransportId::Sop(0xfade);
 
-/// The state of a unit. What was taken comes back from its own image, and is a unit that goes on working:
-/// for everybody whom it knows and a stranger, and through a reset and a power cycle.
+/// Fuzzes the state image parser. An accepted unit must round-trip, and keep working for known and
+/// unknown nexuses, across a reset and a power cycle.
 pub fn logical_unit(data: &[u8]) -> bool {
     let unit = match LogicalUnit::from_image(data) {
         Ok(unit) => unit,
@@ -33,7 +33,7 @@ fn comes_back(unit: &LogicalUnit) {
     assert_eq!(back.as_ref(), Ok(unit), "the image says something else");
 }
 
-/// Runs what waits, then one command of each kind.
+/// Runs the queued commands, then one command of each kind.
 fn works_on(mut unit: LogicalUnit) -> LogicalUnit {
     let mut media = MemoryMedia::new();
     let waiting: Vec<_> = unit
@@ -45,7 +45,7 @@ fn works_on(mut unit: LogicalUnit) -> LogicalUnit {
         unit.run(tag, &mut media);
         actors.push(nexus);
     }
-    // Bounded: a corpus of thousands of mutations runs this for each of them.
+    // Limit the work, because this runs for each of thousands of mutations.
     actors.truncate(4);
     let last = unit.config().blocks - 1;
     for nexus in &actors {
@@ -60,7 +60,7 @@ fn works_on(mut unit: LogicalUnit) -> LogicalUnit {
     unit
 }
 
-/// Commands that look at every part of the state, those that change it last.
+/// Returns commands that exercise every part of the state, with the modifying ones last.
 fn commands(last: u64) -> Vec<(Cdb, Vec<u8>)> {
     let access = Access::FUA;
     let range = BlockRange::new(last, 1);

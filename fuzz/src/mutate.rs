@@ -1,12 +1,13 @@
-//! A bounded, deterministic set of mutations: what a careless disk does to an answer.
+//! A bounded, deterministic set of mutations that model a faulty disk's responses.
 
-/// Bytes from the start in which single bits and bytes are changed: headers and first entries.
+/// Length of the prefix in which single bits and bytes are mutated. It covers headers and first
+/// entries.
 const REACH: usize = 160;
-/// How many inputs with several random changes.
+/// Number of mutations with several random changes.
 const SCRAMBLED: u64 = 64;
 
-/// Every mutation of `seed`: cut, padded, with a bit flipped, with a byte at an extreme, and with several
-/// bytes changed at random from a fixed start.
+/// Returns all mutations of `seed`: truncated, padded, with one bit flipped, with one byte set to
+/// an extreme, and with several bytes changed pseudo-randomly.
 pub fn mutations(seed: &[u8]) -> impl Iterator<Item = Vec<u8>> + '_ {
     let reach = seed.len().min(REACH);
     let cut = (0..=reach).map(|length| seed[..length].to_vec());
@@ -34,7 +35,7 @@ fn changed(seed: &[u8], at: usize, change: impl FnOnce(u8) -> u8) -> Vec<u8> {
     bytes
 }
 
-/// Changes up to eight bytes, at places and to values from an xorshift sequence.
+/// Changes up to eight bytes, taking positions and values from an xorshift sequence.
 fn scramble(seed: &[u8], round: u64) -> Vec<u8> {
     let mut bytes = seed.to_vec();
     let mut state = round.wrapping_mul(0x9e37_79b9_7f4a_7c15);

@@ -1,11 +1,11 @@
-//! The body over the language of fault schedules, [`scsi::device::schedule`].
+//! The harness for the fault schedule language, [`scsi::device::schedule`].
 
 use scsi::device::schedule::{Schedule, Subject};
 use scsi::reservation::ResetScope;
 use scsi::wire::cdb::Cdb;
 
-/// A schedule as an operator writes it: what is printed of it says the same; an error points into the
-/// text; asking it what happens next never fails.
+/// Fuzzes the schedule parser. A schedule must round-trip through its text, an error position must
+/// lie within the input, and querying the next action must never fail.
 pub fn schedule(data: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(data) else {
         return false;

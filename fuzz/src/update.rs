@@ -1,10 +1,10 @@
-//! The bodies over what the nodes of a cluster keep and send: [`quorum_core::update`].
+//! Harnesses for the data that cluster nodes store and replicate: [`quorum_core::update`].
 
 use quorum_core::database::{Damaged, Database};
 use quorum_core::update::{Copy, Parcel, Record};
 
-/// A node's file without the checksum at its end, so that what is behind it is reached: what opens is written to bytes that
-/// open to the same copy, and that are no longer than any file.
+/// Fuzzes the replica file parser, appending a valid checksum to reach the code behind it. An
+/// accepted replica must round-trip and stay within the maximum file size.
 pub fn update_copy(data: &[u8]) -> bool {
     assert!(Copy::from_bytes(data).is_err(), "bytes without a checksum");
     let copy = Copy::from_bytes(&summed(data));
@@ -31,7 +31,8 @@ fn summed(data: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// A record of the log: what opens keeps its bytes, and an empty copy takes it or says why not.
+/// Fuzzes the log record parser. An accepted record must keep its bytes, and an empty replica must
+/// apply it or return an error.
 pub fn update_record(data: &[u8]) -> bool {
     let record = match Record::from_bytes(data) {
         Ok(record) => record,
@@ -47,7 +48,8 @@ pub fn update_record(data: &[u8]) -> bool {
     true
 }
 
-/// A parcel between nodes: what opens is sent as bytes that open to the same, and a copy takes it and answers.
+/// Fuzzes the replication message parser. An accepted message must round-trip, and a replica must
+/// be able to handle it.
 pub fn update_parcel(data: &[u8]) -> bool {
     let Ok(parcel) = Parcel::from_bytes(data) else {
         return false;

@@ -1,4 +1,4 @@
-//! The bodies over [`scsi::wire`].
+//! Harnesses for [`scsi::wire`].
 
 use scsi::wire::capacity::{Capacity10, Capacity16};
 use scsi::wire::cdb::{Cdb, Command};
@@ -20,7 +20,7 @@ use scsi::wire::vpd::{BlockLimits, DeviceIdentification, SupportedPages, UnitSer
 use scsi::wire::{ParameterError, nvme};
 use std::fmt::Debug;
 
-/// What was accepted must come back from what it emits. Says whether it was accepted.
+/// Asserts that an accepted value round-trips. Returns whether it was accepted.
 fn again<T, E>(parsed: Result<T, E>, reparse: impl FnOnce(&T) -> Result<T, E>) -> bool
 where
     T: PartialEq + Debug,
@@ -36,7 +36,7 @@ where
     true
 }
 
-/// CDBs, as they are and as the start of a padded field.
+/// Fuzzes CDBs, both at their exact length and in a padded field.
 pub fn cdb(data: &[u8]) -> bool {
     let emit = |command: &Command| Command::parse(command.cdb().as_bytes());
     let whole = again(Command::parse(data), emit);
@@ -49,7 +49,7 @@ pub fn cdb(data: &[u8]) -> bool {
     whole || padded
 }
 
-/// Sense data of both forms.
+/// Fuzzes fixed-format and descriptor-format sense data.
 pub fn sense(data: &[u8]) -> bool {
     let Some(sense) = Sense::parse(data) else {
         return false;
@@ -63,7 +63,7 @@ pub fn sense(data: &[u8]) -> bool {
     true
 }
 
-/// READ KEYS, READ RESERVATION, REPORT CAPABILITIES and READ FULL STATUS.
+/// Fuzzes READ KEYS, READ RESERVATION, REPORT CAPABILITIES and READ FULL STATUS data.
 pub fn persistent_in(data: &[u8]) -> bool {
     let arrived = u16::try_from(data.len()).unwrap_or(u16::MAX);
     let mut accepted = again(ReportedCapabilities::parse(data), |value| {
@@ -88,12 +88,14 @@ pub fn persistent_in(data: &[u8]) -> bool {
     accepted
 }
 
-/// A full status has no more entries than arrived, becomes a state, and comes back.
+/// Asserts that a full status has no more entries than the input could hold, converts to a state,
+/// and round-trips.
 fn holds(status: FullStatus, arrived: usize) -> bool {
     let entries = status.entries.len();
     assert!(entries <= arrived / 24, "more entries than arrived");
     let bytes = status.emit();
-    // Identifiers that came short are emitted padded, so the whole may be more than can be asked for.
+    // Short identifiers are padded when emitted, so the result may exceed the largest allocation
+    // length.
     if bytes.len() <= usize::from(LAST_ALLOCATION) {
         let back = FullStatus::parse(&bytes, LAST_ALLOCATION);
         assert_eq!(back.as_ref(), Ok(&status));
@@ -102,7 +104,7 @@ fn holds(status: FullStatus, arrived: usize) -> bool {
     true
 }
 
-/// "Incomplete" always leads to a larger question, or to none.
+/// Asserts that an `Incomplete` error leads to a larger allocation length or to no retry.
 fn asks_for_more(error: Option<&ParameterError>, asked: u16) {
     if let Some(&ParameterError::Incomplete { needed }) = error {
         assert!(needed > usize::from(asked));
@@ -110,7 +112,7 @@ fn asks_for_more(error: Option<&ParameterError>, asked: u16) {
     }
 }
 
-/// The parameter lists of PERSISTENT RESERVE OUT.
+/// Fuzzes the parameter lists of PERSISTENT RESERVE OUT.
 pub fn persistent_out(data: &[u8]) -> bool {
     let basic = again(BasicList::parse(data), |value| {
         BasicList::parse(&value.emit())
@@ -121,7 +123,7 @@ pub fn persistent_out(data: &[u8]) -> bool {
     basic || moving
 }
 
-/// One TransportID, a list of them, and an area that holds one.
+/// Fuzzes a single TransportID, a list of them, and an area that holds one.
 pub fn transport_id(data: &[u8]) -> bool {
     let one = TransportId::parse(data).map(|(id, length)| {
         assert!(length <= data.len(), "longer than what arrived");
@@ -151,7 +153,7 @@ pub fn transport_id(data: &[u8]) -> bool {
     one || list
 }
 
-/// TransportIDs as operators type them.
+/// Fuzzes the text form of TransportIDs.
 pub fn transport_id_text(data: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(data) else {
         return false;
@@ -159,14 +161,14 @@ pub fn transport_id_text(data: &[u8]) -> bool {
     again(text.parse::<TransportId>(), |id| id.to_string().parse())
 }
 
-/// Standard INQUIRY data.
+/// Fuzzes standard INQUIRY data.
 pub fn inquiry(data: &[u8]) -> bool {
     again(StandardInquiry::parse(data), |value| {
         StandardInquiry::parse(&value.emit())
     })
 }
 
-/// VPD pages 00h, 80h, 83h and B0h.
+/// Fuzzes VPD pages 00h, 80h, 83h and B0h.
 pub fn vpd(data: &[u8]) -> bool {
     if let Ok(page) = DeviceIdentification::parse(data) {
         assert!(page.designators.len() <= data.len() / 4);
@@ -188,7 +190,7 @@ pub fn vpd(data: &[u8]) -> bool {
     pages || serial || identification || limits
 }
 
-/// READ CAPACITY (10) and (16).
+/// Fuzzes READ CAPACITY (10) and (16) data.
 pub fn capacity(data: &[u8]) -> bool {
     let short = again(Capacity10::parse(data), |value| {
         Capacity10::parse(&value.emit())
@@ -199,7 +201,7 @@ pub fn capacity(data: &[u8]) -> bool {
     short || long
 }
 
-/// REPORT LUNS.
+/// Fuzzes REPORT LUNS data.
 pub fn luns(data: &[u8]) -> bool {
     if let Ok(list) = ReportedLuns::parse(data) {
         assert!(list.luns.len() * 8 <= data.len(), "more LUNs than arrived");
@@ -214,7 +216,7 @@ pub fn luns(data: &[u8]) -> bool {
     })
 }
 
-/// REPORT SUPPORTED OPERATION CODES, all and one.
+/// Fuzzes REPORT SUPPORTED OPERATION CODES data, in the all-commands and one-command formats.
 pub fn opcodes(data: &[u8]) -> bool {
     let all = again(SupportedCommands::parse(data), |value| {
         SupportedCommands::parse(&value.emit())
@@ -225,7 +227,7 @@ pub fn opcodes(data: &[u8]) -> bool {
     all || one
 }
 
-/// MODE SENSE (6) and (10).
+/// Fuzzes MODE SENSE (6) and (10) data.
 pub fn mode(data: &[u8]) -> bool {
     let six = again(ModeData::parse(ModeForm::Six, data), |value| {
         ModeData::parse(ModeForm::Six, &value.emit(ModeForm::Six))
@@ -236,7 +238,7 @@ pub fn mode(data: &[u8]) -> bool {
     six || ten
 }
 
-/// NVMe reservation commands: operation code, CDW10, CDW11, data.
+/// Fuzzes NVMe reservation commands. The input is the opcode, CDW10, CDW11 and data.
 pub fn nvme_command(data: &[u8]) -> bool {
     let [opcode, a, b, c, d, cdw11, data @ ..] = data else {
         return false;
@@ -250,7 +252,7 @@ pub fn nvme_command(data: &[u8]) -> bool {
     })
 }
 
-/// NVMe Reservation Status data, both forms.
+/// Fuzzes NVMe Reservation Status data, in the short and extended forms.
 pub fn nvme_report(data: &[u8]) -> bool {
     let mut accepted = false;
     for form in [ReportForm::Short, ReportForm::Extended] {
@@ -267,7 +269,7 @@ pub fn nvme_report(data: &[u8]) -> bool {
     accepted
 }
 
-/// NVMe Identify Namespace and Controller; short inputs are the start of an otherwise empty structure.
+/// Fuzzes NVMe Identify Namespace and Controller data. Short inputs are padded with zeros.
 pub fn nvme_identify(data: &[u8]) -> bool {
     let mut whole = data.to_vec();
     whole.resize(nvme::IDENTIFY_LENGTH, 0);

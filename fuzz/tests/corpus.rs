@@ -1,4 +1,5 @@
-//! Every body over the kept corpus and its mutations; and the one list of targets held to the files.
+//! Runs every harness over the stored corpus and its mutations, and checks the list of targets
+//! against the files.
 #![expect(
     clippy::unwrap_used,
     reason = "a test that cannot read its corpus fails, and says where"
@@ -13,14 +14,14 @@ fn here(path: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(path)
 }
 
-/// The names in a folder, without extension.
+/// Returns the file names in a directory, without extensions.
 fn names(folder: &str) -> BTreeSet<String> {
     let entries = fs::read_dir(here(folder)).unwrap();
     let stem = |path: PathBuf| path.file_stem().unwrap().to_str().unwrap().to_owned();
     entries.map(|entry| stem(entry.unwrap().path())).collect()
 }
 
-/// The inputs of a target, by file name.
+/// Returns a target's corpus, sorted by file name.
 fn corpus(target: &str) -> Vec<(String, Vec<u8>)> {
     let folder = format!("corpus/{target}");
     let mut inputs: Vec<_> = fs::read_dir(here(&folder))
@@ -37,7 +38,7 @@ fn corpus(target: &str) -> Vec<(String, Vec<u8>)> {
 
 #[test]
 fn every_body_holds_over_the_corpus_and_some_of_its_mutations() {
-    // Coprime to the 8 bits and the 5 values that each byte is given: all have their turn.
+    // The step is coprime to the 8 bit flips and 5 values per byte, so all of them are sampled.
     mutate(7);
 }
 
@@ -47,7 +48,7 @@ fn whole_sweep_every_body_holds_over_every_mutation() {
     mutate(1);
 }
 
-/// Runs every body over its corpus, and over one of so many mutations.
+/// Runs every harness over its corpus, and over one in every `step` mutations.
 fn mutate(of: usize) {
     for (target, body) in TARGETS {
         for (name, input) in corpus(target) {

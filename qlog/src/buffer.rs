@@ -1,7 +1,7 @@
-//! Memory that direct I/O accepts: its start is a multiple of 4096.
+//! Buffers aligned to 4096 bytes, as direct I/O requires.
 //!
-//! A disk is told which parts of memory lie side by side, and each part costs it the same, be it of 4 KiB or of 2 MiB. So
-//! what is large lies in huge pages, where the kernel has any.
+//! A disk request lists contiguous memory ranges, and each range costs the same whether it is 4 KiB
+//! or 2 MiB. Large buffers therefore use huge pages if the kernel has any.
 
 #[cfg(feature = "file")]
 use crate::huge::Huge;
@@ -11,7 +11,7 @@ use std::ops::{Deref, DerefMut};
 /// The alignment of [`Aligned`], and the unit that it grows by.
 pub(crate) const PAGE: usize = 4096;
 
-/// From here on a huge page costs less than the many parts.
+/// The size in bytes from which a huge page is cheaper than many small ranges.
 #[cfg(feature = "file")]
 const LARGE: usize = 256 << 10;
 
@@ -19,7 +19,7 @@ const LARGE: usize = 256 << 10;
 #[repr(C, align(4096))]
 struct Page([u8; PAGE]);
 
-/// Bytes whose first is at a multiple of 4096; zeros until written.
+/// A zero-initialized byte buffer whose address is a multiple of 4096.
 #[derive(Default)]
 pub struct Aligned {
     memory: Memory,
@@ -33,7 +33,7 @@ enum Memory {
 }
 
 impl Aligned {
-    /// `len` zero bytes.
+    /// Allocates `len` zero bytes.
     #[must_use]
     pub fn zeroed(len: usize) -> Self {
         Self {
@@ -42,13 +42,14 @@ impl Aligned {
         }
     }
 
-    /// `len` zero bytes in ordinary pages: for what no disk reads into and of which little is touched.
+    /// Allocates `len` zero bytes in ordinary pages, for sparsely used buffers that no disk reads
+    /// into.
     pub(crate) fn in_small_pages(len: usize) -> Self {
         let memory = Memory::in_small_pages(len);
         Self { memory, len }
     }
 
-    /// A copy of these bytes.
+    /// Creates an aligned copy of `bytes`.
     #[must_use]
     pub fn copy_of(bytes: &[u8]) -> Self {
         let mut new = Self::zeroed(bytes.len());
@@ -56,7 +57,8 @@ impl Aligned {
         new
     }
 
-    /// Longer by zeros, or shorter; what is there stays, and memory is kept.
+    /// Extends the buffer with zeros or truncates it. The remaining contents are kept, and the
+    /// capacity never shrinks.
     pub fn resize(&mut self, len: usize) {
         if len < self.len {
             self[len..].fill(0);
@@ -69,7 +71,7 @@ impl Aligned {
         self.len = len;
     }
 
-    /// Bytes of memory that it keeps.
+    /// Returns the allocated size in bytes.
     #[must_use]
     pub fn capacity(&self) -> usize {
         self.memory.bytes().len()
@@ -77,7 +79,7 @@ impl Aligned {
 }
 
 impl Memory {
-    /// Zeros from the kernel or the allocator, which has not touched them yet.
+    /// Allocates zeroed memory from the kernel or the allocator, without touching its pages.
     fn zeroed(len: usize) -> Self {
         #[cfg(feature = "file")]
         if len >= LARGE

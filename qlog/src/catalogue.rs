@@ -1,8 +1,8 @@
-//! The catalogue: which chunks hold the checkpoint, the one before it, and the named objects. `FORMAT.md`,
-//! "Catalogue".
+//! The catalogue, which lists the chunks of the newest checkpoint, the previous checkpoint and the
+//! named objects. See `FORMAT.md`, "Checkpoint".
 //!
-//! Written as a whole to the place that is not in use, and named by the superblock with its sums; so it holds no
-//! sum of its own.
+//! A catalogue is always written in full to an unused slot. It contains no checksum of itself,
+//! because the superblock that refers to it does.
 
 use crate::ids::Lsn;
 use crate::layout::{Layout, MAX_OBJECTS};
@@ -10,41 +10,42 @@ use crate::sum::Sums;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const NAME_BYTES_MAX: usize = 64;
-/// The first number is the format of this list.
+/// The catalogue format version, stored in the first field.
 const VERSION: u32 = 1;
 
-/// Bytes in chunks.
+/// A checkpoint or named object, stored in chunks.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Object {
-    /// Of a checkpoint: the last record it covers. Of an object: the last one when it was written.
+    /// For a checkpoint, the last record that it covers. For an object, the last record when it was
+    /// written.
     pub(crate) lsn: Lsn,
     pub(crate) bytes: u32,
     pub(crate) chunks: Vec<Chunk>,
 }
 
-/// One chunk and the sums of what is used of it.
+/// A chunk and the checksums of its used bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Chunk {
     pub(crate) index: u32,
     pub(crate) sums: Sums,
 }
 
-/// Everything that is stored beside the log.
+/// The index of all stored checkpoints and objects.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Catalogue {
-    /// Counts the catalogues of this log.
+    /// The sequence number of this catalogue within the log.
     pub(crate) number: u64,
     /// The first record that the log still holds.
     pub(crate) kept_from: Lsn,
     /// The newest checkpoint.
     pub(crate) state: Option<Object>,
-    /// The one before it, unless its records had to make room.
+    /// The previous checkpoint, unless its records were dropped to free space.
     pub(crate) previous: Option<Object>,
     pub(crate) objects: BTreeMap<String, Object>,
 }
 
 impl Catalogue {
-    /// Every chunk that it refers to.
+    /// Returns the index of every referenced chunk.
     pub(crate) fn chunks(&self) -> impl Iterator<Item = u32> + '_ {
         let states = self.state.iter().chain(&self.previous);
         states
@@ -72,7 +73,8 @@ impl Catalogue {
         out
     }
 
-    /// The catalogue in these bytes, whose sums are right; nothing when it is impossible for this layout.
+    /// Parses bytes whose checksums have been verified. Returns `None` if the catalogue is invalid
+    /// for `layout`.
     pub(crate) fn parse(bytes: &[u8], layout: &Layout) -> Option<Self> {
         let mut input = Input(bytes);
         if input.u32()? != VERSION {
@@ -111,7 +113,7 @@ impl Catalogue {
         is_possible.then_some(catalogue)
     }
 
-    /// Whoever reads everything in it reads no more than the chunks hold.
+    /// Returns whether no chunk is listed twice, which bounds the cost of reading all objects.
     fn has_each_chunk_once(&self) -> bool {
         let mut seen = BTreeSet::new();
         self.chunks().all(|index| seen.insert(index))
@@ -191,7 +193,7 @@ mod tests {
         Format::for_region(4 << 20, 4096).unwrap().layout().unwrap()
     }
 
-    /// An object of this size from the chunk `first` on.
+    /// Builds an object of `bytes` bytes in consecutive chunks, starting at `first`.
     fn object(lsn: u64, bytes: u32, first: u32) -> Object {
         let count = bytes.div_ceil(layout().format().chunk_bytes);
         let chunk = |index| Chunk {
@@ -244,7 +246,7 @@ mod tests {
         let layout = Format::for_region(1 << 30, 4096).unwrap().layout().unwrap();
         let largest = layout.max_object_bytes();
         let chunks = largest.div_ceil(layout.format().chunk_bytes);
-        // As many chunks as there can be, in one object after the other.
+        // Use all chunks, filling one object after another.
         let mut indexes = 0..layout.format().chunks;
         let mut object = || Object {
             lsn: Lsn(1),

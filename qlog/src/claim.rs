@@ -1,32 +1,35 @@
-//! Who claims a log, and by what right.
+//! The identity and the proof of ownership with which a log is claimed.
 
 use std::fmt;
 use std::sync::Arc;
 
-/// Who writes in an epoch: for people and for the parked mark.
+/// The writer of an epoch, as shown to operators and stored in the parked mark.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Owner {
     /// The node's number in its cluster.
     pub node: u32,
-    /// The reservation key that it holds the disk with; 0 where there is none.
+    /// The reservation key with which the node holds the disk, or 0 if there is none.
     pub key: u64,
 }
 
-/// A proof that the bearer owns the disk. Only an arbiter makes one worth having: `quorum`'s `Ownership` is one.
+/// A proof that the bearer owns the disk. Only an arbiter can provide a real one, such as
+/// `quorum`'s `Ownership`.
 pub trait Proof: Send + Sync {
-    /// Is it still proved? Asked before every write, and again before its success is told.
+    /// Checks that ownership is still proved. Called before every write, and again before the write
+    /// is acknowledged.
     ///
     /// # Errors
-    /// Why not, in words.
+    /// Returns the reason why ownership is not proved.
     fn check(&self) -> Result<(), String>;
 }
 
-/// By what right an epoch is claimed.
+/// How other writers are kept out during an epoch.
 #[derive(Clone)]
 pub enum Fencing {
-    /// The disk refuses everybody else, and this proves it.
+    /// The disk refuses all other writers, as this proof shows.
     Proved(Arc<dyn Proof>),
-    /// Nothing fences another writer: the operator's word (`--unfenced`), and tests.
+    /// Other writers are not fenced. Used on the operator's confirmation (`--unfenced`) and in
+    /// tests.
     Unfenced,
 }
 
@@ -48,19 +51,19 @@ impl fmt::Debug for Fencing {
     }
 }
 
-/// What [`crate::Recovered::claim`] is told.
+/// The parameters of [`crate::Recovered::claim`].
 #[derive(Clone, Debug)]
 pub struct Claim {
-    /// Who.
+    /// The claiming node.
     pub owner: Owner,
-    /// By what right.
+    /// How other writers are kept out.
     pub fencing: Fencing,
-    /// 64 random bits: two claims of one node are not the same owner.
+    /// 64 random bits that distinguish two claims by the same node.
     pub incarnation: u64,
 }
 
 impl Claim {
-    /// A claim of this owner, of a random incarnation.
+    /// Creates a claim for `owner` with a random incarnation.
     #[must_use]
     pub fn new(owner: Owner, fencing: Fencing) -> Self {
         Self {

@@ -1,11 +1,11 @@
-//! What can go wrong, and what the caller may do about it.
+//! Error types, and how the caller can recover from each.
 
 use crate::ids::{Epoch, Lsn};
 use crate::storage::Inconclusive;
 use std::io;
 use std::ops::Range;
 
-/// Damage to something that had been acknowledged. Nothing was changed.
+/// Acknowledged data is damaged. Nothing was changed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
     "corrupt: {what} (bytes {}..{} of the region); records from LSN {first_lost} on cannot be trusted{}; \
@@ -14,48 +14,48 @@ use std::ops::Range;
     .later.map_or_else(String::new, |lsn| format!(", although LSN {lsn} is still there"))
 )]
 pub struct Corrupt {
-    /// What is wrong, in words.
+    /// A description of the damage.
     pub what: String,
-    /// Where, in bytes from the start of the region.
+    /// The damaged range, in bytes from the start of the region.
     pub range: Range<u64>,
     /// The first record that is lost or doubtful.
     pub first_lost: Lsn,
-    /// A later record that proves that there was more.
+    /// A later record, which proves that the log continued past the damage.
     pub later: Option<Lsn>,
 }
 
-/// Why a region does not open. Nothing was changed.
+/// An error from opening a region. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// It cannot be read.
+    /// A read failed.
     #[error("cannot read {what} at byte {offset}: {source}")]
     Read {
-        /// What was to be read.
+        /// The structure that was being read.
         what: &'static str,
-        /// From the start of the region.
+        /// The byte offset in the region.
         offset: u64,
-        /// The operating system's reason.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// No superblock, nor the remains of one.
+    /// The region has no superblock, not even a damaged one.
     #[error("no log here: none of the superblock places holds one (`qctl log create` makes a log)")]
     NotALog,
-    /// Remains of superblocks, but no whole one.
+    /// The region has damaged superblocks, but no intact one.
     #[error(
         "every superblock is damaged ({remains} places hold remains of one); restore the region from a copy"
     )]
     NoSuperblock {
-        /// Places with the mark of a superblock.
+        /// The number of places that contain the superblock magic.
         remains: usize,
     },
-    /// A later version wrote it.
+    /// The log was written by a newer version.
     #[error(
         "format {major} with features {features:#x}: this program reads format 1 without features; use a newer one"
     )]
     NewerFormat {
-        /// Its version.
+        /// The log's format version.
         major: u32,
-        /// Its feature bits that this program does not know.
+        /// The feature bits that this program does not know.
         features: u64,
     },
     /// Two different superblocks claim to be the newest.
@@ -63,46 +63,47 @@ pub enum OpenError {
         "two superblocks of epoch {epoch} differ: two owners wrote at once (was the disk fenced?)"
     )]
     TwoOwners {
-        /// Their epoch.
+        /// The epoch of both superblocks.
         epoch: Epoch,
     },
     /// The region is not the one that the log was made for.
     #[error("{0}")]
     Region(String),
-    /// What had been acknowledged is damaged.
+    /// Acknowledged data is damaged.
     #[error(transparent)]
     Corrupt(#[from] Corrupt),
 }
 
 impl OpenError {
-    /// A read has failed for another reason than a medium error, such as a timeout. The log may be
-    /// whole, and a later attempt may succeed.
+    /// Returns whether a read failed for a reason other than a medium error, such as a timeout. The
+    /// log may be intact, and a later attempt may succeed.
     #[must_use]
     pub fn is_inconclusive(&self) -> bool {
         matches!(self, Self::Read { source, .. } if Inconclusive::of(source).is_some())
     }
 }
 
-/// Why no log was made. The region may be partly zeros.
+/// An error from creating a log. The region may have been partly zeroed.
 #[derive(Debug, thiserror::Error)]
 pub enum CreateError {
-    /// The sizes do not go together.
+    /// The format's sizes are inconsistent.
     #[error(transparent)]
     Format(#[from] crate::FormatError),
-    /// They do not go with this region.
+    /// The format does not fit the region.
     #[error("{0}")]
     Region(String),
-    /// It cannot be written.
+    /// A write failed.
     #[error("cannot write at byte {offset}: {source}")]
     Write {
-        /// From the start of the region.
+        /// The byte offset in the region.
         offset: u64,
-        /// The operating system's reason.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
 
-/// Why an epoch did not begin. The claim may be on the disk: open again to see.
+/// An error from claiming an epoch. The claim may have reached the disk, so reopen the log to find
+/// out.
 #[derive(Debug, thiserror::Error)]
 pub enum ClaimError {
     /// Ownership is not proved.
@@ -111,46 +112,48 @@ pub enum ClaimError {
     /// Another claim came first.
     #[error("another owner has claimed epoch {epoch} (node {node})")]
     Lost {
-        /// The epoch that is there.
+        /// The epoch found on the disk.
         epoch: Epoch,
-        /// Whose it is.
+        /// The node that claimed it.
         node: u32,
     },
-    /// No segment is left to begin in, which no owner's appends do: the superblock that was read is not the newest.
+    /// No segment is free for the new epoch. Appends always leave one, so the superblock that was
+    /// read cannot be the newest.
     #[error("no segment is free for epoch {epoch}: the superblocks are older than the log")]
     NoSegment {
-        /// The epoch that was to begin.
+        /// The epoch that was being claimed.
         epoch: Epoch,
     },
-    /// It cannot be written or read back.
+    /// Writing the claim or reading it back failed.
     #[error("cannot {what} at byte {offset}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
-        /// From the start of the region.
+        /// The byte offset in the region.
         offset: u64,
-        /// The operating system's reason.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
 
-/// The handle has ended after an error; only a new [`crate::open`] goes on, which reads and verifies again.
+/// The handle is unusable after an error. To continue, call [`crate::open`], which reads and
+/// verifies the log again.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
     "the log has stopped: {cause}; whether LSN {}..{} are durable is unknown until it is opened again",
     .indeterminate.start, .indeterminate.end
 )]
 pub struct Poisoned {
-    /// These records may be found after an open, or not; all before were acknowledged, all after were not
-    /// written.
+    /// The records that may or may not be durable. All earlier ones were acknowledged, and no later
+    /// one was written.
     pub indeterminate: Range<Lsn>,
-    /// Why.
+    /// A description of the original error.
     pub cause: String,
-    /// Because ownership was lost, and not for an error of the storage.
+    /// Whether the cause was lost ownership rather than a storage error.
     pub fenced: bool,
 }
 
-/// Why something was not written.
+/// An error from writing a record, checkpoint or object.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum WriteError {
     /// The log is full; nothing was written. Take a checkpoint.
@@ -158,38 +161,39 @@ pub enum WriteError {
         "the log is full: {needed} more bytes do not fit before the next checkpoint; nothing was written"
     )]
     Full {
-        /// Bytes that the record takes.
+        /// The space that the record needs, in bytes.
         needed: u64,
     },
     /// No chunks are left for this checkpoint or object; nothing was written.
     #[error("no room: {needed} chunks are needed, {free} are free; nothing was written")]
     NoChunks {
-        /// Chunks that it takes.
+        /// The number of chunks needed.
         needed: u32,
-        /// Chunks that are free.
+        /// The number of free chunks.
         free: u32,
     },
-    /// It can never fit; nothing was written.
+    /// The data exceeds the maximum size; nothing was written.
     #[error("{what} of {bytes} bytes is larger than {max}; nothing was written")]
     TooLarge {
-        /// What.
+        /// The kind of data.
         what: &'static str,
-        /// Its size.
+        /// The size in bytes.
         bytes: u64,
-        /// The largest.
+        /// The maximum size in bytes.
         max: u64,
     },
     /// A name is empty or longer than 64 bytes, or there are 64 objects already.
     #[error("{0}; nothing was written")]
     Object(String),
-    /// A checkpoint covers records that are not durable, or fewer than the one before; nothing was written.
+    /// A checkpoint covers records that are not durable, or fewer than the one before; nothing was
+    /// written.
     #[error(
         "a checkpoint up to LSN {upto}: it must be from {least} to {most}; nothing was written"
     )]
     Upto {
-        /// What it was to cover.
+        /// The last record that the checkpoint was meant to cover.
         upto: Lsn,
-        /// The checkpoint before it.
+        /// The LSN of the previous checkpoint.
         least: Lsn,
         /// The last durable record.
         most: Lsn,
@@ -197,7 +201,7 @@ pub enum WriteError {
     /// The handle was parked or closed.
     #[error("the log was handed over or closed; nothing was written")]
     Closed,
-    /// The handle has ended after an error.
+    /// The handle is unusable after an earlier error.
     #[error(transparent)]
     Poisoned(#[from] Poisoned),
 }

@@ -1,10 +1,10 @@
-//! A frame: what one group commit writes. `FORMAT.md`, "Frames".
+//! Frames, each written by one group commit. See `FORMAT.md`, "Frames".
 //!
 //! ```text
 //! header 64 │ length, bytes │ length, bytes │ …      at a multiple of 8 in its segment
 //! ```
 //!
-//! The header has a sum of its own, so that the length is trusted before the body is read.
+//! The header has its own checksum, so the length can be trusted before the body is read.
 
 use crate::ids::{Epoch, Generation, Lsn};
 use crate::sum::{Seed, Sums, crc32c, flipped_bit, sealed, verified};
@@ -13,18 +13,19 @@ use bytemuck::{Pod, Zeroable, bytes_of, pod_read_unaligned};
 
 pub(crate) const HEADER_BYTES: usize = 64;
 pub(crate) const ALIGN: u64 = 8;
-/// The most bytes of records in a frame: one of the largest, or many small ones.
+/// Maximum size of a frame body, enough for one largest record or many small ones.
 pub(crate) const MAX_BODY_BYTES: usize = (1 << 20) + (64 << 10);
 const MAGIC: u32 = u32::from_le_bytes(*b"QFRM");
 
-/// What a frame is for.
+/// The type of a frame.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Kind {
-    /// Records.
+    /// A frame that contains records.
     Data,
-    /// The first of an epoch in logs of 0.1.0: its body says who, and where the epoch before was cut.
+    /// The first frame of an epoch in logs written by 0.1.0. Its body holds the owner and the cut
+    /// of the previous epoch.
     EpochStart,
-    /// Nothing: a proof behind the last record, for when nobody writes.
+    /// An empty frame, written when the log is idle to prove that the last record was flushed.
     Seal,
 }
 
@@ -35,15 +36,15 @@ pub(crate) struct Header {
     pub(crate) generation: Generation,
     pub(crate) epoch: Epoch,
     pub(crate) incarnation: u64,
-    /// Counts the frames of the segment from 0.
+    /// The frame's zero-based index in its segment.
     pub(crate) number: u32,
-    /// The chain sum of the frame, or segment head, before it.
+    /// The chain sum of the preceding frame or segment head.
     pub(crate) previous: u32,
     pub(crate) first_lsn: Lsn,
     pub(crate) records: u16,
     pub(crate) body_bytes: u32,
     pub(crate) body: Sums,
-    /// Its own chain sum.
+    /// This frame's chain sum.
     pub(crate) sum: u32,
 }
 
@@ -67,17 +68,17 @@ struct HeaderBytes {
 const _: () = assert!(size_of::<HeaderBytes>() == HEADER_BYTES);
 
 impl Header {
-    /// Bytes that the frame takes in its segment.
+    /// Returns the number of bytes that the frame occupies in its segment.
     pub(crate) fn frame_bytes(&self) -> u64 {
         frame_bytes(self.body_bytes as usize)
     }
 
-    /// The record after its last one.
+    /// Returns the LSN after the frame's last record.
     pub(crate) fn end_lsn(&self) -> Lsn {
         Lsn(self.first_lsn.0 + u64::from(self.records))
     }
 
-    /// Its bytes; `sum` is worked out.
+    /// Encodes the header with a freshly computed `sum`.
     pub(crate) fn emit(&self, seed: Seed) -> [u8; HEADER_BYTES] {
         let raw = HeaderBytes {
             magic: Le32::new(MAGIC),
@@ -101,7 +102,7 @@ impl Header {
         sealed(bytes_of(&raw), seed)
     }
 
-    /// The header in these bytes.
+    /// Parses and verifies a header, correcting one flipped bit if `repair` is set.
     pub(crate) fn parse(bytes: &[u8], seed: Seed, mend: bool) -> Option<Self> {
         if !mend && !looks_like_one(bytes) {
             return None;
@@ -137,8 +138,8 @@ impl Header {
         sane.then_some(header)
     }
 
-    /// Is this its body? Mends one flipped bit, where that is allowed; `None` when it is not its body. `known` is the body's
-    /// CRC-32, where somebody has worked that out.
+    /// Verifies `body` against this header, correcting one flipped bit if `repair` is set. Returns
+    /// `None` on a mismatch. `known` is the body's CRC-32, if already computed.
     pub(crate) fn check_body(
         &self,
         body: &mut [u8],
@@ -163,20 +164,20 @@ impl Header {
     }
 }
 
-/// What [`Header::check_body`] found.
+/// The result of a successful [`Header::check_body`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Body {
     AsWritten,
     Mended,
 }
 
-/// Could these bytes begin with a frame? Cheap, for searching.
+/// Returns whether `bytes` starts with the frame magic, as a cheap filter for searches.
 pub(crate) fn looks_like_one(bytes: &[u8]) -> bool {
     bytes.starts_with(&MAGIC.to_le_bytes())
 }
 
-/// How far to the next place in these bytes that could begin with a frame, but not the first one; behind all places
-/// when there is none. Frames begin at multiples of [`ALIGN`].
+/// Returns the next nonzero offset that has the frame magic, or the offset past all candidates if
+/// there is none. Frames begin at multiples of [`ALIGN`].
 pub(crate) fn next_like_one(bytes: &[u8]) -> u64 {
     const STEP: usize = 8;
     const _: () = assert!(STEP as u64 == ALIGN);
@@ -186,12 +187,12 @@ pub(crate) fn next_like_one(bytes: &[u8]) -> u64 {
     (found.map_or(behind_all, |index| 1 + index) * STEP) as u64
 }
 
-/// Bytes of a frame with a body of this size.
+/// Returns the padded size of a frame with a body of `body_bytes`.
 pub(crate) fn frame_bytes(body_bytes: usize) -> u64 {
     round_up((HEADER_BYTES + body_bytes) as u64, ALIGN)
 }
 
-/// Bytes that a record takes in a body.
+/// Returns the encoded size of a record, including its length prefix.
 pub(crate) fn record_bytes(bytes: usize) -> usize {
     length_bytes(bytes) + bytes
 }
@@ -216,7 +217,7 @@ pub(crate) fn push_record(body: &mut Vec<u8>, record: &[u8]) {
     body.extend_from_slice(record);
 }
 
-/// The records of a verified body, one after the other; `None` ends them early when the body is malformed.
+/// An iterator over the records of a verified body. It ends early if the body is malformed.
 pub(crate) struct Records<'a> {
     body: &'a [u8],
 }
@@ -226,12 +227,12 @@ impl<'a> Records<'a> {
         Self { body }
     }
 
-    /// Bytes of the body that were not taken yet.
+    /// Returns the number of unread bytes.
     pub(crate) const fn left(&self) -> usize {
         self.body.len()
     }
 
-    /// Nothing but whole records, and this many?
+    /// Returns whether `body` consists of exactly `count` complete records.
     pub(crate) fn are_well_formed(body: &[u8], count: u16) -> bool {
         let mut records = Records::new(body);
         (0..count).all(|_| records.next().is_some()) && records.body.is_empty()
@@ -260,14 +261,14 @@ impl<'a> Iterator for Records<'a> {
     }
 }
 
-/// The body of a frame that logs of 0.1.0 begin an epoch with; since then the first record does, and the segment's head
-/// says whose it is.
+/// The body of the frame that starts an epoch in logs written by 0.1.0. In later versions the first
+/// record starts the epoch, and the segment head names the owner.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct EpochStart {
     pub(crate) epoch: Epoch,
     pub(crate) node: u32,
     pub(crate) key: u64,
-    /// The first record of this epoch; frames of older ones from here on are void.
+    /// The first LSN of this epoch. Frames of older epochs are void from this LSN on.
     pub(crate) cut: Lsn,
 }
 

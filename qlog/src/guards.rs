@@ -1,86 +1,91 @@
-//! The conditions that keep the log's promises, each a named place in the code.
+//! Guards: the named checks in the code that uphold the log's guarantees.
 //!
-//! All are on. For each, `tests/sim/guards` names a history that goes well with it and wrong without it, so that none
-//! is there for show.
+//! All guards are enabled in production. To show that each is necessary, `tests/sim/guards` has a
+//! scenario that passes with it and fails without it.
 
 macro_rules! guards {
     ($($(#[$doc:meta])* $name:ident,)*) => {
-        /// One condition that keeps a promise.
+        /// A check that upholds one of the log's guarantees.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
         pub enum Guard {
             $($(#[$doc])* $name,)*
         }
 
         impl Guard {
-            /// All of them.
+            /// Every guard.
             pub const ALL: &[Self] = &[$(Self::$name,)*];
         }
     };
 }
 
 guards! {
-    /// The offset is part of every checksum: a superblock that is found elsewhere, as a partition's is at the end of the
-    /// whole disk, cannot verify.
+    /// Every checksum includes the offset, so a superblock cannot verify elsewhere. For example, a
+    /// partition's superblock is not accepted at the end of the whole disk.
     SeedOfPlace,
-    /// The generation is part of every checksum and header: a frame of an earlier lap cannot verify.
+    /// The generation is part of every checksum and header: a frame of an earlier lap cannot
+    /// verify.
     SeedOfLap,
     /// The log's id is part of every checksum: a frame of another log cannot verify.
     SeedOfLog,
-    /// A frame names the sum of the one before it: an owner that was set back does not go on with what it wrote before.
+    /// A frame includes its predecessor's checksum, so an owner that was rolled back cannot
+    /// continue into frames that it wrote earlier.
     Chain,
-    /// A valid later frame proves that what is missing before it had been flushed.
+    /// A valid later frame proves that the missing data before it had been flushed.
     LookAhead,
-    /// So does the head of a later segment.
+    /// The head of a later segment proves that the missing data before it had been flushed.
     LaterSegment,
-    /// A segment of an earlier epoch ends exactly where the claim that followed found its end.
+    /// A segment of an earlier epoch must end exactly where the following claim recorded.
     SealedEnd,
-    /// A superblock names the first record that was not durable when it was written: no log ends before it.
+    /// A superblock records the first LSN that was not yet durable, and the log must not end before
+    /// it.
     Watermark,
-    /// A segment of an epoch above every superblock's: superblocks were lost.
+    /// A segment with a higher epoch than every superblock shows that superblocks were lost.
     EpochAhead,
     /// A block that cannot be read is damage, unless one write in flight covers it.
     UnreadableIsDamage,
-    /// A tail that was acknowledged is extended in a shadow slot, never rewritten in its only place.
+    /// A tail that was acknowledged is extended in a shadow slot, never rewritten in its only
+    /// place.
     TailShadow,
-    /// One flipped bit is told from a torn write, and mended.
+    /// A single flipped bit is distinguished from a torn write, and repaired.
     FlippedBit,
-    /// What a checkpoint wrote is read back before it is named, and both copies of the superblock that names it.
+    /// A checkpoint is read back before a superblock refers to it. Both copies of that superblock
+    /// are also read back.
     ReadBack,
     /// The previous checkpoint and its segments stay until the next one begins.
     KeepPrevious,
-    /// A superblock is written over the one before the last, never over the last.
+    /// A superblock overwrites the second newest one, never the newest.
     SuperblockBanks,
     /// Each epoch has superblock places of its own.
     SlotByEpoch,
-    /// The claim is read back before it is believed.
+    /// A claim is read back before it is trusted.
     ClaimReadBack,
     /// Each epoch starts a segment that the owner before it could not have addressed.
     FreshSegment,
-    /// Appends leave the segments that the next claim needs.
+    /// Appends leave enough segments free for the next claim.
     Reserve,
-    /// A failed write or flush ends the handle.
+    /// A failed write or flush poisons the handle.
     Poison,
-    /// The owner is looked up before a checkpoint.
+    /// The owner on the disk is checked again before a checkpoint.
     OwnerRecheck,
     /// Ownership is proved before a write, and again before it is acknowledged.
     ProofBeforeAck,
 }
 
-/// Which guards are on.
+/// The set of enabled guards.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Guards(u32);
 
 impl Guards {
-    /// As shipped.
+    /// All guards enabled, as in production.
     pub const ALL_ON: Self = Self(u32::MAX);
 
-    /// All but one: for the test that it is noticed.
+    /// Enables all guards except `guard`, to test that its absence is detected.
     #[must_use]
     pub const fn without(guard: Guard) -> Self {
         Self(!(1 << guard as u32))
     }
 
-    /// Is it on?
+    /// Returns whether `guard` is enabled.
     #[must_use]
     pub const fn on(self, guard: Guard) -> bool {
         self.0 & (1 << guard as u32) != 0

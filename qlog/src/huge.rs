@@ -1,4 +1,4 @@
-//! A large piece of memory in huge pages of 2 MiB, where the kernel has any.
+//! Large allocations backed by 2 MiB huge pages, if the kernel has any.
 
 use memmap2::{Advice, MmapMut};
 
@@ -6,18 +6,18 @@ const HUGE_PAGE: usize = 2 << 20;
 
 pub(crate) struct Huge {
     map: MmapMut,
-    /// The first huge page begins here.
+    /// The offset of the first huge page in the mapping.
     start: usize,
 }
 
 impl Huge {
-    /// At least so many zero bytes; nothing when the kernel refuses.
+    /// Maps at least `len` zero bytes. Returns `None` if the mapping fails.
     pub(crate) fn zeroed(len: usize) -> Option<Self> {
         let whole = len.checked_next_multiple_of(HUGE_PAGE)?;
-        // Of what is not touched there is no memory, so the way to the first huge page costs nothing.
+        // Untouched pages use no memory, so the alignment padding is free.
         let map = MmapMut::map_anon(whole.checked_add(HUGE_PAGE)?).ok()?;
         let start = map.as_ptr().align_offset(HUGE_PAGE);
-        // Where it is no use, these are pages as any other.
+        // If the advice fails, the mapping simply uses ordinary pages.
         let _is_known = map.advise_range(Advice::HugePage, start, whole);
         Some(Self { map, start })
     }

@@ -1,9 +1,9 @@
-//! The numbers of a log, each its own type.
+//! Newtypes for a log's counters and identifiers.
 
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
 
-/// 64 bits that nobody else has: the keys of a hash map are random and different each time.
+/// Returns 64 random bits, using the hasher keys that differ for each `RandomState`.
 pub(crate) fn random() -> u64 {
     RandomState::new().hash_one(std::time::SystemTime::now())
 }
@@ -15,18 +15,18 @@ macro_rules! number {
         pub struct $name(pub u64);
 
         impl $name {
-            /// The one after it.
+            /// Returns the next value.
             ///
             /// # Panics
-            /// At 2^64 - 1, which no log reaches.
+            /// Panics at 2^64 - 1, which no log reaches.
             #[must_use]
             pub const fn next(self) -> Self {
                 assert!(self.0 < u64::MAX, "a number of a log ran out");
                 Self(self.0 + 1)
             }
 
-            /// Far below the end of the numbers, so that whoever counts on from it does not get there. What is read from
-            /// a disk is asked.
+            /// Returns whether the value is far enough below `u64::MAX` that counting up from it
+            /// cannot overflow. Used to validate values read from a disk.
             pub(crate) const fn is_possible(self) -> bool {
                 self.0 <= u64::MAX / 4
             }
@@ -41,19 +41,21 @@ macro_rules! number {
 }
 
 number! {
-    /// Log sequence number: counts the records of a log from 1, over all its epochs. 0 is before the first.
+    /// A log sequence number. Records are numbered from 1 across all epochs, and 0 precedes the
+    /// first record.
     Lsn
 }
 number! {
-    /// One owner's term of writing. 0 is a log that nobody has claimed.
+    /// One owner's term of writing. Epoch 0 means that the log has never been claimed.
     Epoch
 }
 number! {
-    /// One use of a segment. Segment *generation mod ring size* holds it; numbers only grow.
+    /// One use of a segment. Generations only increase, and each uses segment *generation mod ring
+    /// size*.
     Generation
 }
 
-/// What tells this log from every other: 128 random bits from its creation.
+/// A log's unique identifier: 128 random bits chosen at creation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct LogId(pub [u8; 16]);
 

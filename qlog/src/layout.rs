@@ -1,65 +1,71 @@
-//! Where everything is in a region. `FORMAT.md`, "Layout".
+//! The offsets of all structures in a region. See `FORMAT.md`, "Layout".
 //!
 //! ```text
-//! superblock copies 0 │ scratch │ ring: (shadow 0, shadow 1, segment) × n │ catalogues 0 to 3 │ chunks │ spare │ superblock copies 1
+//! superblock copies 0 │ scratch │ ring │ catalogues 0 to 3 │ chunks │ spare │ superblock copies 1
+//!
+//! ring: (shadow 0, shadow 1, segment) × n
 //! ```
 //!
-//! Pure arithmetic: a [`Layout`] exists only for a [`Format`] that was found consistent, so that no later step
-//! checks again.
+//! This module is pure arithmetic. A [`Layout`] exists only for a validated [`Format`], so later
+//! steps need not check it again.
 
 use crate::ids::{Epoch, Generation};
 use crate::words::round_up;
 use std::ops::BitOr;
 
-/// The largest record.
+/// Maximum size of a record in bytes.
 pub const MAX_RECORD_BYTES: u32 = 1 << 20;
-/// The largest checkpoint or named object.
+/// Maximum size of a checkpoint or named object in bytes.
 pub const MAX_OBJECT_BYTES: u32 = 4 << 20;
-/// How many named objects there may be.
+/// Maximum number of named objects.
 pub const MAX_OBJECTS: usize = 64;
 
-/// Superblock slots: an epoch's is *epoch mod 4*.
+/// Number of superblock slots. Each epoch uses slot *epoch mod 4*.
 pub(crate) const SLOTS: u64 = 4;
 /// Each slot has two banks, written in turn.
 pub(crate) const BANKS: u64 = 2;
 /// Each bank has two copies, at the two ends of the region.
 pub(crate) const COPIES: u64 = 2;
-/// Catalogues: even epochs write 0 and 1 in turn, odd ones 2 and 3.
+/// Number of catalogue slots. Even epochs alternate between 0 and 1, and odd epochs between 2 and
+/// 3.
 pub(crate) const CATALOGUES: u64 = 4;
-/// Bytes of a superblock.
+/// Size of a superblock in bytes.
 pub(crate) const SUPERBLOCK_BYTES: usize = 4096;
 
-/// One to write, one to go on in, and the two that an owner leaves alone.
+/// Minimum ring size: the current segment, one to roll over to, and two that an owner must not use.
 pub(crate) const MIN_SEGMENTS: u32 = 4;
 pub(crate) const MAX_SEGMENTS: u32 = 16;
-/// Of a new log: enough for several owners in a row that die before their first checkpoint.
+/// Default ring size, enough for several successive owners that crash before their first
+/// checkpoint.
 pub(crate) const SEGMENTS: u32 = 8;
 const MAX_CHUNKS: u32 = 1 << 16;
 const MAX_SEGMENT_BYTES: u64 = 1 << 30;
 const MAX_BLOCK_BYTES: u32 = 1 << 16;
 const MIN_BLOCK_BYTES: u32 = 256;
 
-/// The sizes that a log is created with, and keeps.
+/// A log's geometry, which is fixed at creation.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Format {
-    /// Unit of writes: at least what the device tears or loses as a whole. A power of two from 256 (which only
-    /// tests use) to 65536.
+    /// The unit of writes, at least as large as the unit that the device tears or loses. A power of
+    /// two from 256 (used only in tests) to 65536.
     pub block_bytes: u32,
-    /// Segments of the ring, 4 to 16.
+    /// The number of segments in the ring, 4 to 16.
     pub segments: u32,
-    /// Bytes of a segment.
+    /// The size of a segment in bytes.
     pub segment_bytes: u64,
-    /// Bytes of each of the four catalogues.
+    /// The size of each of the four catalogues in bytes.
     pub catalogue_bytes: u32,
-    /// Bytes of a chunk, the unit that objects are stored in.
+    /// The size in bytes of a chunk, the allocation unit for objects.
     pub chunk_bytes: u32,
-    /// Chunks for checkpoints and objects: the newest, the one before it and the one being written.
+    /// The number of chunks. They hold objects and checkpoints: the newest, the previous one and
+    /// the one being written.
     pub chunks: u32,
-    /// Bytes from the first place to the end of the last: the storage's length, in whole superblock places.
+    /// The size of the region in bytes: the storage's length, rounded down to whole superblock
+    /// places.
     pub region_bytes: u64,
 }
 
-/// Segments of a ring: a bit for each.
+/// A set of ring segments, with one bit for each.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct RingSet(pub(crate) u16);
 
@@ -85,16 +91,17 @@ impl BitOr for RingSet {
     }
 }
 
-/// Why these sizes do not go together.
+/// An error that describes why a format is invalid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct FormatError(pub(crate) String);
 
 impl Format {
-    /// Sizes that use a region of `region_bytes` well: half of it for the log, the rest for checkpoints.
+    /// Chooses sizes for a region of `region_bytes`: half for the log, and the rest for
+    /// checkpoints.
     ///
     /// # Errors
-    /// When the region is below 512 KiB.
+    /// Fails if the region is smaller than 512 KiB.
     pub fn for_region(region_bytes: u64, block_bytes: u32) -> Result<Self, FormatError> {
         let block_bytes = block_bytes.max(4096);
         let segment_bytes = (region_bytes / 16).clamp(16 << 10, 4 << 20) / u64::from(block_bytes)
@@ -108,7 +115,7 @@ impl Format {
             block_bytes,
             segments: SEGMENTS,
             segment_bytes,
-            // 12 bytes for each chunk that there can be, and 64 names.
+            // Enough for 12 bytes per possible chunk, plus 64 names.
             catalogue_bytes: if region_bytes < 8 << 20 {
                 (16 << 10).max(block_bytes)
             } else {
@@ -131,10 +138,10 @@ impl Format {
         Ok(format)
     }
 
-    /// The same region with another ring; what the ring leaves is for checkpoints.
+    /// Returns this format with a different ring. The remaining space is used for checkpoints.
     ///
     /// # Errors
-    /// When the ring leaves nothing.
+    /// Fails if the ring is invalid or leaves no space.
     pub fn with_ring(self, segments: u32, segment_bytes: u64) -> Result<Self, FormatError> {
         let mut format = Self {
             segments,
@@ -148,7 +155,7 @@ impl Format {
         format.layout().map(|layout| layout.format())
     }
 
-    /// Bytes that all places of this format take.
+    /// Returns the total size of all structures in bytes.
     #[must_use]
     pub fn used_bytes(&self) -> u64 {
         let place = self.superblock_place();
@@ -159,15 +166,15 @@ impl Format {
             + u64::from(self.chunk_bytes) * u64::from(self.chunks)
     }
 
-    /// Bytes from one superblock place to the next.
+    /// Returns the spacing of superblocks in bytes.
     pub(crate) fn superblock_place(&self) -> u64 {
         round_up(SUPERBLOCK_BYTES as u64, u64::from(self.block_bytes))
     }
 
-    /// These sizes as places.
+    /// Validates the format and returns its layout.
     ///
     /// # Errors
-    /// When they do not go together.
+    /// Fails if the sizes are inconsistent.
     pub fn layout(self) -> Result<Layout, FormatError> {
         let refuse = |what: String| Err(FormatError(what));
         let block = u64::from(self.block_bytes);
@@ -221,7 +228,7 @@ impl Format {
     }
 }
 
-/// Where a superblock is in a region whose format nobody knows yet.
+/// Returns a superblock's offset without needing the region's format.
 pub(crate) const fn superblock_offset(place: u64, region: u64, index: u64, copy: u64) -> u64 {
     match copy {
         0 => index * place,
@@ -229,39 +236,39 @@ pub(crate) const fn superblock_offset(place: u64, region: u64, index: u64, copy:
     }
 }
 
-/// Every place of a region.
+/// The offsets of all structures in a region.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Layout {
     format: Format,
 }
 
 impl Layout {
-    /// The sizes it was made from.
+    /// Returns the underlying format.
     #[must_use]
     pub const fn format(&self) -> Format {
         self.format
     }
 
-    /// The generation after this one whose segment is none of these.
+    /// Returns the first generation after `after` whose segment is not in `taken`.
     pub(crate) fn next_generation(&self, after: Generation, taken: RingSet) -> Option<Generation> {
         (1..=u64::from(self.format.segments))
             .map(|step| Generation(after.0 + step))
             .find(|next| !taken.contains(self.ring_index(*next)))
     }
 
-    /// Bytes from the first place to the end of the last.
+    /// Returns the size of the region in bytes.
     #[must_use]
     pub const fn region_bytes(&self) -> u64 {
         self.format.region_bytes
     }
 
-    /// The unit of writes.
+    /// Returns the unit of writes in bytes.
     #[must_use]
     pub fn block(&self) -> u64 {
         u64::from(self.format.block_bytes)
     }
 
-    /// Where a copy of a superblock is.
+    /// Returns the offset of a superblock copy.
     #[must_use]
     pub fn superblock(&self, slot: u64, bank: u64, copy: u64) -> u64 {
         superblock_offset(
@@ -272,38 +279,38 @@ impl Layout {
         )
     }
 
-    /// The slot of an epoch.
+    /// Returns the superblock slot of an epoch.
     #[must_use]
     pub fn slot_of(epoch: Epoch) -> u64 {
         epoch.0 % SLOTS
     }
 
-    /// A block that holds nothing: for measuring writes.
+    /// Returns the offset of an unused block for timing writes.
     #[must_use]
     pub fn scratch(&self) -> u64 {
         SLOTS * BANKS * self.format.superblock_place()
     }
 
-    /// Which segment of the ring a generation uses.
+    /// Returns the index of the segment that `generation` uses.
     #[must_use]
     pub fn ring_index(&self, generation: Generation) -> u32 {
         let index = generation.0 % u64::from(self.format.segments);
         u32::try_from(index).expect("below the number of segments")
     }
 
-    /// Which segments of the ring these generations use.
+    /// Returns the set of segments that `generations` use.
     pub(crate) fn ring_set(&self, generations: impl IntoIterator<Item = Generation>) -> RingSet {
         let bit = |generation| 1 << self.ring_index(generation);
         RingSet(generations.into_iter().map(bit).fold(0, BitOr::bitor))
     }
 
-    /// Where a segment of the ring is.
+    /// Returns the offset of a segment.
     #[must_use]
     pub fn segment(&self, index: u32) -> u64 {
         self.shadow(index, 0) + 2 * self.block()
     }
 
-    /// Where one of the two shadow slots of a segment is.
+    /// Returns the offset of one of a segment's two shadow slots.
     #[must_use]
     pub fn shadow(&self, index: u32, slot: u64) -> u64 {
         self.scratch()
@@ -312,19 +319,19 @@ impl Layout {
             + slot * self.block()
     }
 
-    /// Where a catalogue is.
+    /// Returns the offset of a catalogue slot.
     #[must_use]
     pub fn catalogue(&self, slot: u64) -> u64 {
         self.shadow(self.format.segments, 0) + slot * u64::from(self.format.catalogue_bytes)
     }
 
-    /// Where a chunk is.
+    /// Returns the offset of a chunk.
     #[must_use]
     pub fn chunk(&self, index: u32) -> u64 {
         self.catalogue(CATALOGUES) + u64::from(index) * u64::from(self.format.chunk_bytes)
     }
 
-    /// The largest record that one segment can take.
+    /// Returns the size of the largest record that fits in one segment.
     #[must_use]
     pub fn max_record_bytes(&self) -> u32 {
         let room = self.format.segment_bytes
@@ -337,7 +344,7 @@ impl Layout {
             .min(MAX_RECORD_BYTES)
     }
 
-    /// The largest checkpoint or object.
+    /// Returns the maximum size of a checkpoint or object.
     #[must_use]
     pub fn max_object_bytes(&self) -> u32 {
         let all = u64::from(self.format.chunk_bytes) * u64::from(self.format.chunks);
@@ -349,7 +356,7 @@ impl Layout {
 mod tests {
     use super::*;
 
-    /// Every place with its length, in order.
+    /// Returns the offset and length of every structure, in order.
     fn places(layout: &Layout) -> Vec<(u64, u64)> {
         let format = layout.format();
         let mut places = Vec::new();
@@ -401,7 +408,8 @@ mod tests {
         }
     }
 
-    /// 64 MiB, records up to 256 KiB and checkpoints up to 4 MiB, of which there are three while one is written.
+    /// A cluster's log has 64 MiB, with records up to 256 KiB and checkpoints up to 4 MiB. Three
+    /// checkpoints exist while one is being written.
     #[test]
     fn the_log_of_a_cluster_has_room_for_what_a_cluster_stores() {
         let format = Format::for_region(64 << 20, 4096).unwrap();

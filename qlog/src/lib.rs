@@ -1,29 +1,37 @@
-//! The recovery log and checkpoint store of a quorum disk: the one copy of the truth when every node is down.
+//! The recovery log and checkpoint store of a quorum disk. It is the only source of truth when
+//! every node is down.
 //!
 //! ```text
 //!   append ──► open batch ──► one frame, one write, one flush ──► acknowledged
 //!                                    │
 //!   region:  superblock slots │ segment ring │ catalogues │ chunks │ superblock slots
 //!                                    │              ▲
-//!   open   ◄── replay: checkpoint, then every acknowledged record, or an error; never a shorter log
+//!   open   ◄── replay: checkpoint, then every acknowledged record
+//!              (or an error, but never a shorter log)
 //! ```
 //!
-//! A log lives in a *region*: a file of fixed, zero-written size, a partition, a LUN: anything that is a
-//! [`Storage`]. `FORMAT.md` beside this crate has the bytes, and for each step the argument why no crash can
-//! lose an acknowledged record or invent one.
+//! A log lives in a *region*, which can be any [`Storage`]: a zero-filled file of fixed size, a
+//! partition or a LUN. The crate's `FORMAT.md` specifies the bytes, and argues for each step why no
+//! crash can lose an acknowledged record or invent one.
 //!
-//! * [`create`] writes a region; [`open`] reads one, writes nothing, and hands out what it holds;
-//! * [`Recovered::claim`] begins an epoch on it and gives a [`Log`], which appends, commits and checkpoints;
-//! * [`salvage`](salvage()) copies what is good elsewhere; [`inspect`] tells the health of every part.
+//! * [`create`] formats a region. [`open`] reads and replays one without writing.
+//! * [`Recovered::claim`] starts an epoch and returns a [`Log`], which appends, commits and
+//!   checkpoints.
+//! * [`salvage`](salvage()) copies the intact data to a new log. [`inspect`] reports the health of
+//!   every part.
 //!
 //! Invariants:
-//! * acknowledged ⊆ recovered ⊆ submitted, whatever the crash;
-//! * good data is never overwritten before its successor was flushed, and read back where it is believed;
-//! * an error of a write or a flush ends the handle: nothing later is acknowledged, nobody hangs;
-//! * bytes of a region are never trusted: they become a value, or an error that says what, where and what to do;
-//! * a full log says so before a byte is written.
+//! * After any crash, acknowledged ⊆ recovered ⊆ submitted.
+//! * Good data is never overwritten before its replacement has been flushed and, where the log
+//!   relies on it, read back.
+//! * A failed write or flush poisons the handle. Nothing later is acknowledged, and no caller
+//!   hangs.
+//! * Bytes from a region are untrusted. They parse to a value, or to an error that gives the
+//!   problem, its location and a remedy.
+//! * A full log is reported before anything is written.
 //!
-//! What it never does: fence. An [`Epoch`] detects another owner; the reservation of the disk is the fence.
+//! This crate does not fence. An [`Epoch`] detects another owner, but only the disk's reservation
+//! keeps it out.
 
 mod buffer;
 mod catalogue;

@@ -1,5 +1,5 @@
-//! What a frame is made of, for benches that measure the pieces one by one. Not part of the interface: it may change
-//! with any release.
+//! The steps of frame encoding, exposed so that benchmarks can measure them separately. This module
+//! is not part of the API and may change in any release.
 
 use crate::frame::{HEADER_BYTES, Header, Kind, Records, push_record};
 use crate::ids::{Epoch, Generation, LogId, Lsn};
@@ -12,17 +12,17 @@ const SEED: Seed = Seed {
     offset: 4096,
 };
 
-/// Both checksums of a body.
+/// Returns both checksums of a body.
 #[must_use]
 pub fn sums(body: &[u8]) -> (u32, u32) {
     let Sums { crc32, crc32c } = Sums::of(SEED, body);
     (crc32, crc32c)
 }
 
-/// A frame of these records, in `out`.
+/// Encodes `records` as a frame in `out`.
 ///
 /// # Panics
-/// With more records than a frame takes.
+/// Panics if there are more records than a frame can hold.
 pub fn encode(records: &[Vec<u8>], out: &mut Vec<u8>) {
     out.clear();
     out.resize(HEADER_BYTES, 0);
@@ -46,7 +46,8 @@ pub fn encode(records: &[Vec<u8>], out: &mut Vec<u8>) {
     out[..HEADER_BYTES].copy_from_slice(&header.emit(SEED));
 }
 
-/// Verifies a frame as recovery does and counts its bytes of records; `None` when it is damaged.
+/// Verifies a frame as recovery does. Returns the total size of its records, or `None` if it is
+/// damaged.
 pub fn decode(frame: &mut [u8]) -> Option<usize> {
     let header = Header::parse(frame, SEED, false)?;
     let body = frame

@@ -1,4 +1,4 @@
-//! Copying what is good of a damaged log into a new one. The damaged one is only read.
+//! Copies the intact part of a damaged log into a new log. The damaged log is never written.
 
 use crate::buffer::Aligned;
 use crate::claim::{Claim, Fencing, Owner};
@@ -16,55 +16,55 @@ use crate::superblock::{Cluster, Parsed, Superblock};
 use crate::words::round_up;
 use std::sync::Arc;
 
-/// What was copied.
+/// The result of a salvage.
 #[derive(Debug)]
 pub struct Salvaged {
-    /// The sizes of the new log: its ring is larger than was asked for when the records needed that.
+    /// The new log's format. Its ring is larger than requested if the records needed more space.
     pub format: Format,
-    /// The checkpoint's last record; none when there was none that could be read.
+    /// The last LSN that the checkpoint covers, or `None` if there was no readable checkpoint.
     pub checkpoint: Option<Lsn>,
-    /// Records copied behind it.
+    /// The number of records copied after the checkpoint.
     pub records: u64,
     /// The last record that was copied.
     pub last: Lsn,
     /// Named objects that were copied.
     pub objects: Vec<String>,
-    /// Named objects that are damaged, and were not.
+    /// Named objects that were not copied because they are damaged.
     pub lost_objects: Vec<String>,
-    /// The newest list of objects is lost and one before served: what was copied may be older than the last that was
-    /// stored, and newer names are lost.
+    /// Whether an older catalogue was used because the newest is lost. The copied objects may then
+    /// be out of date, and newer ones are missing.
     pub older_objects: bool,
-    /// Why the log did not open; none when it was whole.
+    /// The error from opening the source log, or `None` if it was intact.
     pub damage: Option<OpenError>,
 }
 
-/// Why nothing was copied, or not all that is good.
+/// An error that prevented some or all of the intact data from being copied.
 #[derive(Debug, thiserror::Error)]
 pub enum SalvageError {
-    /// Nothing of the log can be read.
+    /// Nothing can be read from the source log.
     #[error(transparent)]
     Source(OpenError),
-    /// The new log cannot be made.
+    /// The new log cannot be created.
     #[error("the new log: {0}")]
     Create(#[from] CreateError),
     /// The new log cannot be opened.
     #[error("the new log: {0}")]
     Open(OpenError),
-    /// Nor claimed.
+    /// The new log cannot be claimed.
     #[error("the new log: {0}")]
     Claim(#[from] ClaimError),
-    /// Nor written.
+    /// The new log cannot be written.
     #[error("the new log: {0}")]
     Write(#[from] WriteError),
 }
 
-/// Everything that is taken from the old log.
+/// The data read from the source log.
 struct Source {
     cluster: Cluster,
     prefix: Prefix,
     damage: Option<OpenError>,
     last_epoch: Epoch,
-    /// Each with its bytes, unless it is damaged.
+    /// Each object's name and contents, or `None` for damaged contents.
     objects: Vec<(String, Option<Aligned>)>,
     older_objects: bool,
 }
@@ -94,7 +94,7 @@ impl Source {
     }
 }
 
-/// What could be read before the damage.
+/// The checkpoint and records that precede the damage.
 #[derive(Default)]
 struct Prefix {
     checkpoint: Option<(Lsn, Vec<u8>)>,
@@ -113,11 +113,11 @@ impl Replay for Prefix {
     }
 }
 
-/// What is good before the first damage, and the damage.
+/// Reads everything before the first damage, and returns it together with that damage.
 ///
-/// When opening refuses the checkpoint, because both are damaged or because the older catalogue could not serve for an
-/// object, the newest checkpoint that is whole serves here. Without any, nothing is copied: the records are changes of a
-/// state that nobody has.
+/// Opening may reject the checkpoint because both are damaged, or because the older catalogue has
+/// an outdated object. The newest intact checkpoint is used then. If there is none, nothing is
+/// copied, because the records would be changes to a lost state.
 fn read<S: Storage>(
     from: &S,
     superblock: &Superblock,
@@ -133,24 +133,25 @@ fn read<S: Storage>(
     }
     match replay_from_any_checkpoint(from, superblock, &mut prefix) {
         Ok(true) => Ok((prefix, Some(damage))),
-        // All records are gone, from the first on; what is stored beside them may not be.
+        // All records are lost, but the objects may have survived.
         Ok(false) if has_only_objects(from, superblock) => Ok((prefix, Some(damage))),
-        // With neither a checkpoint nor a record there is nothing to go on from, and not even a number.
+        // Without a checkpoint or a record there is nothing to continue from, not even an LSN.
         Ok(false) => Err(damage),
-        // The records behind it are damaged as well: that says where they end.
+        // The records after the checkpoint are also damaged. This error shows where they end.
         Err(records @ OpenError::Corrupt(_)) => Ok((prefix, Some(records))),
         Err(error) => Err(error),
     }
 }
 
-/// No checkpoint was ever stored, but objects were.
+/// Returns whether the log has objects but has never stored a checkpoint.
 fn has_only_objects<S: Storage>(from: &S, superblock: &Superblock) -> bool {
     let shared = Frame::of(superblock, crate::Guards::ALL_ON);
     state::load(from, &shared, superblock, &mut Vec::new())
         .is_ok_and(|found| found.state.is_none() && !found.catalogue.objects.is_empty())
 }
 
-/// The highest epoch of which anything is left: its superblocks may be lost, and its segments not.
+/// Returns the highest epoch in any superblock or segment, because an epoch's segments may outlive
+/// its superblocks.
 fn last_epoch<S: Storage>(from: &S, superblock: &Superblock) -> Epoch {
     let guards = crate::Guards::ALL_ON;
     let (place, region) = (
@@ -167,15 +168,16 @@ fn last_epoch<S: Storage>(from: &S, superblock: &Superblock) -> Epoch {
     claimed.chain(begun).fold(superblock.epoch, Epoch::max)
 }
 
-/// Reads the checkpoint of `from`, its records up to the first damage and its named objects, and writes them to a new
-/// log in `to`, under the same numbers; `progress` is told how many bytes of it are prepared. Its epochs go on from the
-/// highest that is found, so that nobody takes an epoch of the old log for a later one.
+/// Copies the checkpoint of `from`, its records up to the first damage, and its named objects to a
+/// new log in `to`, keeping their LSNs. `progress` receives the number of bytes of `to` formatted
+/// so far. Epochs continue after the highest one found, so that no epoch of the old log can appear
+/// newer.
 ///
-/// The records may lie less densely there: when they do not fit, it begins again with a larger ring than `format` has,
-/// at the cost of room for checkpoints.
+/// The records may pack less densely in the new log. If they do not fit, the salvage restarts with
+/// a larger ring than `format` has, at the cost of space for checkpoints.
 ///
 /// # Errors
-/// [`SalvageError`].
+/// See [`SalvageError`].
 pub fn salvage<S: Storage, T: Storage>(
     from: &S,
     to: T,
@@ -207,7 +209,7 @@ pub fn salvage<S: Storage, T: Storage>(
     Err(full.expect("the first one was tried"))
 }
 
-/// The next one to try in the same region, if it leaves room for anything else.
+/// Returns the next larger ring for the same region, or `None` if it leaves no space for chunks.
 fn larger_ring(format: &Format) -> Option<Format> {
     let block = u64::from(format.block_bytes);
     let larger = if format.segments < MAX_SEGMENTS {
@@ -270,7 +272,7 @@ fn write<T: Storage>(
     })
 }
 
-/// A storage that is borrowed.
+/// A borrowed, read-only storage.
 struct Ref<'a, S>(&'a S);
 
 impl<S: Storage> Storage for Ref<'_, S> {

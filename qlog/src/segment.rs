@@ -1,4 +1,5 @@
-//! The head of a segment and the head of a shadow slot, as bytes. `FORMAT.md`, "Segments", "Shadow slots".
+//! The encoding of segment heads and shadow slot heads. See `FORMAT.md`, "The ring: segments" and
+//! "The tail: shadow slots".
 
 use crate::claim::Owner;
 use crate::frame::Header;
@@ -12,23 +13,25 @@ pub(crate) const SHADOW_HEAD_BYTES: usize = 64;
 const HEAD_MAGIC: u32 = u32::from_le_bytes(*b"QSEG");
 const SHADOW_MAGIC: u32 = u32::from_le_bytes(*b"QSHD");
 
-/// Why a segment was begun and where: at its first byte, written in one write with its first frame.
+/// The header at the start of a segment, which links it into the log. It is written together with
+/// the first frame.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Head {
     pub(crate) generation: Generation,
     pub(crate) epoch: Epoch,
     pub(crate) incarnation: u64,
-    /// The first record that goes into it.
+    /// The LSN of the segment's first record.
     pub(crate) first_lsn: Lsn,
-    /// The segment that it goes on from; of an epoch's first segment, 0.
+    /// The generation of the preceding segment, or 0 in an epoch's first segment.
     pub(crate) previous: Generation,
-    /// Where that one ends, from its start.
+    /// The end offset within the preceding segment.
     pub(crate) previous_end: u32,
-    /// The chain sum of its last frame.
+    /// The chain sum of the preceding segment's last frame.
     pub(crate) previous_sum: u32,
-    /// Who began the epoch with it; none in other segments, and where a frame says it.
+    /// The owner, in an epoch's first segment. `None` in other segments, and if an epoch start
+    /// frame names the owner.
     pub(crate) owner: Option<Owner>,
-    /// Its own chain sum.
+    /// This head's chain sum.
     pub(crate) sum: u32,
 }
 
@@ -44,7 +47,7 @@ struct HeadBytes {
     previous: Le64,
     previous_end: Le32,
     previous_sum: Le32,
-    /// 1 when node and key are there.
+    /// 1 if `node` and `key` are set.
     has_owner: Le32,
     node: Le32,
     key: Le64,
@@ -53,7 +56,7 @@ struct HeadBytes {
 const _: () = assert!(size_of::<HeadBytes>() == HEAD_BYTES);
 
 impl Head {
-    /// What a frame still says of a head that is lost: not where the segment goes on from.
+    /// Reconstructs a lost head from a frame, except for the link to the preceding segment.
     pub(crate) const fn of_a_lost_one(frame: &Header) -> Self {
         Self {
             generation: frame.generation,
@@ -68,7 +71,7 @@ impl Head {
         }
     }
 
-    /// Its bytes; `sum` is worked out.
+    /// Encodes the head with a freshly computed `sum`.
     pub(crate) fn emit(&self, seed: Seed) -> [u8; HEAD_BYTES] {
         let owner = self.owner.unwrap_or_default();
         let raw = HeadBytes {
@@ -89,7 +92,7 @@ impl Head {
         sealed(bytes_of(&raw), seed)
     }
 
-    /// The head in these bytes. `mend`: one flipped bit is mended.
+    /// Parses and verifies a head, correcting one flipped bit if `repair` is set.
     pub(crate) fn parse(bytes: &[u8], seed: Seed, mend: bool) -> Option<Self> {
         let bytes: [u8; HEAD_BYTES] = verified(bytes, seed, HEAD_MAGIC, mend)?;
         let raw: HeadBytes = pod_read_unaligned(&bytes);
@@ -114,7 +117,7 @@ impl Head {
         possible.then_some(head)
     }
 
-    /// The generation that the bytes claim, before anything is verified: it is part of the seed.
+    /// Returns the unverified generation field, which is needed to build the checksum seed.
     pub(crate) fn claimed_generation(bytes: &[u8]) -> Option<Generation> {
         let bytes: [u8; HEAD_BYTES] = bytes.get(..HEAD_BYTES)?.try_into().ok()?;
         let raw: HeadBytes = pod_read_unaligned(&bytes);
@@ -122,13 +125,13 @@ impl Head {
     }
 }
 
-/// What a shadow slot holds: the newest image of a block of the segment that is not full yet.
+/// The header of a shadow slot, which holds the newest image of a partly filled block.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct ShadowHead {
     pub(crate) generation: Generation,
-    /// Which block, from the segment's start.
+    /// The block's index in the segment.
     pub(crate) block: u32,
-    /// Bytes of the image that follow.
+    /// The length of the following image in bytes.
     pub(crate) bytes: u32,
 }
 
@@ -157,14 +160,15 @@ impl ShadowHead {
         sealed(bytes_of(&raw), seed)
     }
 
-    /// The generation that the bytes claim, before anything is verified; `None` when this is no shadow's head.
+    /// Returns the unverified generation field, or `None` if the bytes are not a shadow slot head.
     pub(crate) fn claimed_generation(bytes: &[u8]) -> Option<Generation> {
         let bytes: [u8; SHADOW_HEAD_BYTES] = bytes.get(..SHADOW_HEAD_BYTES)?.try_into().ok()?;
         let raw: ShadowBytes = pod_read_unaligned(&bytes);
         (raw.magic.get() == SHADOW_MAGIC).then_some(Generation(raw.generation.get()))
     }
 
-    /// The head in these bytes. Its image verifies frame by frame, so one flipped bit in the head is mended.
+    /// Parses and verifies a shadow slot head. Correcting one flipped bit is safe, because the
+    /// image is verified frame by frame.
     pub(crate) fn parse(bytes: &[u8], seed: Seed, mend: bool) -> Option<Self> {
         let bytes: [u8; SHADOW_HEAD_BYTES] = verified(bytes, seed, SHADOW_MAGIC, mend)?;
         let raw: ShadowBytes = pod_read_unaligned(&bytes);

@@ -1,19 +1,19 @@
-//! Checksums that hold at one place of one log only, and the search for one flipped bit.
+//! Checksums that are valid at only one position in one log, and single-bit error correction.
 //!
-//! A *seed* is log id, generation and offset. It goes into every sum before the content, so that a stale lap,
-//! a foreign log and a block that was written to the wrong place cannot verify.
+//! Every checksum starts with a *seed* of log id, generation and offset. Data from an earlier lap,
+//! from another log or from a misdirected write therefore fails verification.
 
 use crate::ids::{Generation, LogId};
 
-/// Magic and sum stand before what the sum covers.
+/// The offset of the checksummed data, after the magic and the checksum.
 const SUMMED_FROM: usize = 8;
 
-/// Where content belongs.
+/// The log, generation and position that a checksum is bound to.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Seed {
     pub(crate) log: LogId,
     pub(crate) generation: Generation,
-    /// From the start of the region.
+    /// The byte offset in the region.
     pub(crate) offset: u64,
 }
 
@@ -27,7 +27,7 @@ impl Seed {
     }
 }
 
-/// CRC-32 (IEEE) of seed and content.
+/// Returns the CRC-32 (IEEE) of the seed and content.
 pub(crate) fn crc32(seed: Seed, content: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&seed.bytes());
@@ -35,13 +35,13 @@ pub(crate) fn crc32(seed: Seed, content: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// CRC-32C (Castagnoli) of seed and content.
+/// Returns the CRC-32C (Castagnoli) of the seed and content.
 pub(crate) fn crc32c(seed: Seed, content: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&seed.bytes()), content)
 }
 
-/// Two sums of unrelated polynomials: CRC-32 (IEEE) and CRC-32C of seed and content. Together they tell a
-/// torn body from one that is a single bit away from what was written, with 64 bits against chance.
+/// The CRC-32 (IEEE) and CRC-32C of seed and content. The polynomials are unrelated, so together
+/// they provide 64 bits for distinguishing a torn body from a single flipped bit.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Sums {
     pub(crate) crc32: u32,
@@ -60,8 +60,9 @@ impl Sums {
 const IEEE: u32 = 0xEDB8_8320;
 const CASTAGNOLI: u32 = 0x82F6_3B78;
 
-/// The bit of `content` whose flip makes both sums right: byte index and mask. CRCs are linear, so the
-/// difference of the sums is the sum of the one bit, and a walk from the last bit to the first finds it.
+/// Finds the bit of `content` whose flip makes both checksums match, and returns its byte index and
+/// mask. CRCs are linear, so the difference of the checksums is the CRC of that bit alone, which a
+/// backward scan finds.
 pub(crate) fn flipped_bit(seed: Seed, content: &[u8], right: Sums) -> Option<(usize, u8)> {
     let found = Sums::of(seed, content);
     let wanted = (found.crc32 ^ right.crc32, found.crc32c ^ right.crc32c);
@@ -77,7 +78,7 @@ pub(crate) fn flipped_bit(seed: Seed, content: &[u8], right: Sums) -> Option<(us
     None
 }
 
-/// The bytes with the sum of all behind it in place.
+/// Returns `raw` with its checksum field set to the CRC of the bytes after it.
 pub(crate) fn sealed<const N: usize>(raw: &[u8], seed: Seed) -> [u8; N] {
     let mut bytes = [0; N];
     bytes.copy_from_slice(raw);
@@ -86,7 +87,8 @@ pub(crate) fn sealed<const N: usize>(raw: &[u8], seed: Seed) -> [u8; N] {
     bytes
 }
 
-/// The first N bytes, if magic and sum are right, or right but for one bit anywhere.
+/// Returns the first `N` bytes if their magic and checksum are valid. If `repair` is set, one
+/// flipped bit anywhere is corrected.
 pub(crate) fn verified<const N: usize>(
     bytes: &[u8],
     seed: Seed,
@@ -119,7 +121,8 @@ pub(crate) fn verified<const N: usize>(
     Some(bytes)
 }
 
-/// As [`flipped_bit`] under CRC-32 alone: only for a few bytes that something else confirms afterwards.
+/// Like [`flipped_bit`], but with CRC-32 alone. Use it only for short data that another check
+/// confirms afterwards.
 pub(crate) fn flipped_bit_of_short(seed: Seed, content: &[u8], right: u32) -> Option<(usize, u8)> {
     let wanted = crc32(seed, content) ^ right;
     let mut walk = Walk::new(IEEE);
@@ -133,7 +136,7 @@ pub(crate) fn flipped_bit_of_short(seed: Seed, content: &[u8], right: u32) -> Op
     None
 }
 
-/// What one flipped bit does to a reflected CRC: from the last bit of the content backwards.
+/// Yields the effect of each single-bit flip on a reflected CRC, from the last bit backwards.
 struct Walk {
     polynomial: u32,
     effect: u32,
@@ -141,7 +144,7 @@ struct Walk {
 
 impl Walk {
     const fn new(polynomial: u32) -> Self {
-        // The last bit that goes in (the top bit of the last byte) is shifted once.
+        // The last input bit (the top bit of the last byte) is shifted once.
         Self {
             polynomial,
             effect: polynomial,

@@ -1,6 +1,7 @@
-//! The superblock: what an owner claims, and where a reader begins. `FORMAT.md`, "Superblock".
+//! The superblock, which records an owner's claim and is the starting point of recovery. See
+//! `FORMAT.md`, "Superblock".
 //!
-//! Bytes to values and back; which of the many copies counts is decided in `recover::roots`.
+//! This module only encodes and decodes. `recover::roots` selects among the copies.
 
 use crate::claim::Owner;
 use crate::guards::{Guard, Guards};
@@ -10,18 +11,19 @@ use crate::sum::{Seed, Sums};
 use crate::words::{Le16, Le32, Le64, small};
 use bytemuck::{Pod, Zeroable, bytes_of, pod_read_unaligned};
 
-/// The format that this program writes.
+/// The format version that this program writes.
 pub(crate) const MAJOR: u32 = 1;
 const MAGIC: [u8; 8] = *b"QLOG-SB\0";
 const NAME_BYTES: usize = 64;
 const TIMES_BYTES: usize = 256;
 
-/// What the cluster writes into its superblock: for people, and so that another cluster's log is noticed.
+/// Cluster information in the superblock. It is shown to operators, and used to detect another
+/// cluster's log.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Cluster {
     /// The cluster's name, at most 64 bytes.
     pub name: String,
-    /// The times in force, in bytes that only their owner reads; at most 256.
+    /// The timing parameters in force, as at most 256 bytes that are opaque to the log.
     pub times: Vec<u8>,
 }
 
@@ -31,32 +33,32 @@ impl Cluster {
     }
 }
 
-/// A hand-over: the epoch is over, and the holder of the disk lets itself be preempted without a wait.
+/// A hand-over mark: the epoch is over, and the disk's holder may be preempted without a wait.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Parked {
     /// The epoch that was parked.
     pub epoch: Epoch,
-    /// Who parked; its key still holds the disk.
+    /// The owner that parked. Its key still holds the disk.
     pub owner: Owner,
 }
 
-/// A segment that is no longer written, or the one that is.
+/// The written part of a segment, which may be complete or still growing.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Extent {
     pub(crate) generation: Generation,
     pub(crate) epoch: Epoch,
     pub(crate) incarnation: u64,
-    /// The first record in it.
+    /// The LSN of the first record.
     pub(crate) first_lsn: Lsn,
-    /// The record after its last.
+    /// The LSN after the last record.
     pub(crate) end_lsn: Lsn,
-    /// Where its last frame ends, from its start.
+    /// The end of the last frame, as an offset in the segment.
     pub(crate) end: u32,
-    /// The chain sum of its last frame.
+    /// The chain sum of the last frame.
     pub(crate) sum: u32,
 }
 
-/// A catalogue that can be trusted when its sum is right.
+/// A reference to a catalogue, with the checksums that verify it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct CatalogueRef {
     pub(crate) slot: u8,
@@ -65,34 +67,36 @@ pub(crate) struct CatalogueRef {
     pub(crate) sums: Sums,
 }
 
-/// Everything that a superblock says.
+/// The decoded contents of a superblock.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Superblock {
     pub(crate) id: LogId,
     pub(crate) format: Format,
     pub(crate) cluster: Cluster,
-    /// Counts the superblocks of this log.
+    /// The sequence number of this superblock within the log.
     pub(crate) number: u64,
     pub(crate) epoch: Epoch,
     pub(crate) owner: Owner,
     pub(crate) incarnation: u64,
-    /// The first segment of the epoch that is kept.
+    /// The epoch's first retained segment.
     pub(crate) start: Generation,
-    /// Its first record: at the claim, where the epochs before were cut.
+    /// The first LSN in `start`. At the time of the claim, this is where earlier epochs were cut.
     pub(crate) start_lsn: Lsn,
-    /// Segments of the ring that this epoch leaves alone: the owner before it may still have had a write under way there.
+    /// Segments that this epoch must not use, because the previous owner may have had a write in
+    /// flight there.
     pub(crate) avoid: RingSet,
-    /// Segments that were in use until this was written: the owner may have gone round them meanwhile.
+    /// Segments that this superblock frees. The owner may have skipped them while it was being
+    /// written.
     pub(crate) freed: RingSet,
     /// The segments of earlier epochs that are still needed, in order.
     pub(crate) sealed: Vec<Extent>,
     /// The newest catalogue, and the one before it.
     pub(crate) catalogues: [Option<CatalogueRef>; 2],
-    /// The number of the catalogue that changed an object last.
+    /// The number of the last catalogue that changed an object.
     pub(crate) objects: u64,
-    /// All records before this one were durable when this was written.
+    /// The watermark: all records before this LSN were durable when the superblock was written.
     pub(crate) durable: Lsn,
-    /// The end of the epoch, when its owner closed or parked it.
+    /// The end of the epoch, if its owner closed or parked the log.
     pub(crate) clean: Option<Extent>,
     pub(crate) parked: bool,
 }
@@ -114,7 +118,7 @@ pub(crate) struct ExtentBytes {
 struct CatalogueRefBytes {
     number: Le64,
     bytes: Le32,
-    /// 0 none, else 1 + slot.
+    /// The slot plus 1, or 0 if there is no catalogue.
     slot: Le32,
     crc32: Le32,
     crc32c: Le32,
@@ -157,25 +161,25 @@ struct Bytes {
     objects: Le64,
     durable: Le64,
 }
-/// What the sums cover begins behind them.
+/// The offset of the checksummed data, after the checksums.
 const SUMMED_FROM: usize = 16;
 const CLEAN: u16 = 1;
 const PARKED: u16 = 2;
 
-/// What the bytes of a superblock place are.
+/// The result of parsing a superblock place.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Parsed {
-    /// Nothing of ours.
+    /// The superblock magic is missing.
     Nothing,
-    /// The mark of a superblock, but the sums are wrong.
+    /// The magic is present, but the checksums or values are invalid.
     Remains,
-    /// A whole superblock of a later format.
+    /// An intact superblock in a newer format.
     Newer { major: u32, features: u64 },
-    /// A whole superblock.
+    /// An intact superblock.
     Whole(Box<Superblock>),
 }
 
-/// A superblock stands at its place only.
+/// Returns the checksum seed, which makes a superblock valid only at its own offset.
 fn seed(offset: u64, guards: Guards) -> Seed {
     Seed {
         log: LogId::default(),
@@ -189,8 +193,9 @@ fn seed(offset: u64, guards: Guards) -> Seed {
 }
 
 impl Superblock {
-    /// What an owner with these segments in use may have begun behind this one: as the newest superblock, this one, left the
-    /// ring, or as the ring was while that was under way.
+    /// Returns the generations that an owner with the segments `in_use` may have started after
+    /// `after`. There are two candidates: one for the ring as this superblock left it, and one for
+    /// the ring while it was being written.
     pub(crate) fn may_come_next(
         &self,
         layout: &Layout,
@@ -200,10 +205,10 @@ impl Superblock {
         [in_use, in_use | self.freed].map(|used| layout.next_generation(after, used | self.avoid))
     }
 
-    /// Its bytes at this place.
+    /// Encodes the superblock for storage at `offset`.
     ///
     /// # Panics
-    /// When it says more than there is room for: a broken invariant.
+    /// Panics if a field exceeds its space, which would be a broken invariant.
     pub(crate) fn emit(&self, offset: u64, guards: Guards) -> Vec<u8> {
         let mut raw = Bytes {
             magic: MAGIC,
@@ -254,7 +259,7 @@ impl Superblock {
         bytes
     }
 
-    /// What is in these bytes, which stand at this place.
+    /// Parses `bytes`, which were read from `offset`.
     pub(crate) fn parse(bytes: &[u8], offset: u64, guards: Guards) -> Parsed {
         let Some(bytes) = bytes.get(..SUPERBLOCK_BYTES) else {
             return Parsed::Nothing;
@@ -278,7 +283,7 @@ impl Superblock {
             .map_or(Parsed::Remains, |all| Parsed::Whole(Box::new(all)))
     }
 
-    /// The log as its owner parked it.
+    /// Returns the hand-over mark, if the owner parked the log.
     pub(crate) fn parked(&self) -> Option<Parked> {
         self.parked.then_some(Parked {
             epoch: self.epoch,
@@ -288,7 +293,7 @@ impl Superblock {
 }
 
 impl Bytes {
-    /// The values, when each is possible.
+    /// Decodes the fields, or returns `None` if any is invalid.
     fn values(&self) -> Option<Superblock> {
         let format = Format {
             block_bytes: self.block_bytes.get(),
@@ -341,7 +346,8 @@ impl Bytes {
 }
 
 impl Superblock {
-    /// Could an owner have said this? Only what those who read on rely on.
+    /// Returns whether an owner could have written these values. Checks only what recovery relies
+    /// on.
     fn is_possible(&self) -> bool {
         let mut extents = self.sealed.iter().chain(&self.clean);
         let catalogues = self.catalogues.iter().flatten();
@@ -397,7 +403,7 @@ impl ExtentBytes {
 }
 
 impl CatalogueRefBytes {
-    /// The reference, or that there is none; nothing when it is impossible.
+    /// Decodes the reference. Returns `Some(None)` if it is unset, and `None` if it is invalid.
     fn value(&self) -> Option<Option<CatalogueRef>> {
         let slot = match self.slot.get() {
             0 => return Some(None),

@@ -1,4 +1,5 @@
-//! Little-endian numbers as bytes, so that an on-disk struct has neither alignment nor a host's byte order.
+//! Little-endian integers stored as byte arrays, so that on-disk structs depend on neither
+//! alignment nor the host's byte order.
 
 use bytemuck::{Pod, Zeroable};
 
@@ -24,15 +25,15 @@ word!(Le16, u16);
 word!(Le32, u32);
 word!(Le64, u64);
 
-/// A length or an offset inside something that is bounded far below 4 GiB.
+/// Converts a length or offset that is known to be far below 4 GiB.
 ///
 /// # Panics
-/// When it is not: a broken invariant.
+/// Panics if the value does not fit, which would be a broken invariant.
 pub(crate) fn small(length: usize) -> u32 {
     u32::try_from(length).expect("bounded below 4 GiB")
 }
 
-/// `value` up to the next multiple of `unit`.
+/// Rounds `value` up to a multiple of `unit`.
 pub(crate) const fn round_up(value: u64, unit: u64) -> u64 {
     value.div_ceil(unit) * unit
 }

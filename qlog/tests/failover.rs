@@ -1,6 +1,6 @@
-//! What a new owner asks of its disk between the win and its first durable record: part of every failover, where each
-//! command is a round trip. A durable write is a write and a flush, whatever the disk claims. The owner has waited for the disk,
-//! and has read ahead meanwhile.
+//! Counts the disk commands between winning the disk and the first durable record. Each adds a
+//! round trip to every failover. A durable write counts as a write and a flush, whatever the disk
+//! advertises. The new owner has read ahead while waiting for the disk.
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
 
 use qlog::storage::MemoryStorage;
@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 const REGION: usize = 16 << 20;
 const CHECKPOINT: usize = 1 << 20;
 
-/// Writes down what it is asked.
+/// A storage that records every command.
 struct Disk {
     medium: MemoryStorage,
     asked: Mutex<Vec<String>>,
@@ -63,7 +63,7 @@ impl Storage for Disk {
     }
 }
 
-/// The disk refuses everybody else.
+/// A proof that always holds, as for a disk that fences all other writers.
 struct Reserved;
 
 impl Proof for Reserved {
@@ -99,7 +99,8 @@ fn store(log: &Log<Arc<Disk>>, byte: u8) {
     log.checkpoint(covered, &vec![byte; CHECKPOINT]).unwrap();
 }
 
-/// A normal quorum log that so many owners have used, and the last of them: it has stored a checkpoint and a few records.
+/// Builds a typical quorum log with `owners` successive owners. Returns it with the last owner's
+/// handle, which has stored a checkpoint and a few records.
 fn used(owners: u8) -> (Arc<Disk>, Log<Arc<Disk>>) {
     let disk = Arc::new(Disk {
         medium: MemoryStorage::new(REGION, 4096),
@@ -119,7 +120,7 @@ fn used(owners: u8) -> (Arc<Disk>, Log<Arc<Disk>>) {
     (disk, last)
 }
 
-/// What the next owner asks until its first record is durable.
+/// Returns the commands that the next owner sends until its first record is durable.
 fn asked_by_the_next(disk: &Arc<Disk>, checkpoint: u8) -> Vec<String> {
     disk.asked.lock().unwrap().clear();
     let (seen, log) = owner(disk, 99);
@@ -132,8 +133,9 @@ fn asked_by_the_next(disk: &Arc<Disk>, checkpoint: u8) -> Vec<String> {
     asked
 }
 
-/// Wherever in the ring the last owner was: seven commands that read or write, and a flush behind each of three things. The
-/// claim must be durable before the first record, and before the claim what the last owner may have had in the disk's cache.
+/// At any ring position, a takeover needs at most seven reads or writes and three flushes. The
+/// flushes make durable, in order, the previous owner's cached writes, the claim and the first
+/// record.
 #[test]
 fn whoever_follows_an_owner_writes_within_ten_commands() {
     for owners in 3..=11 {
@@ -160,7 +162,7 @@ fn whoever_follows_an_owner_writes_within_ten_commands() {
     }
 }
 
-/// What was read ahead is out of date, and is not taken for the newest.
+/// A stale cached checkpoint must not be mistaken for the newest.
 #[test]
 fn a_checkpoint_that_was_stored_after_the_look_ahead_is_read() {
     let (disk, last) = used(3);

@@ -1,4 +1,5 @@
-//! Many threads commit to a disk that takes its time: everybody is acknowledged or told, and nobody is left asleep.
+//! Many threads commit to a slow disk. Each gets an acknowledgement or an error, and none is left
+//! asleep.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 use qlog::storage::MemoryStorage;
@@ -13,7 +14,8 @@ use std::time::Duration;
 const REGION: usize = 4 << 20;
 const THREADS: u8 = 8;
 
-/// Takes a while for each durable write; the one of this number, counted from 0, fails.
+/// A storage with slow durable writes. The write with the zero-based index `fails` returns an
+/// error.
 struct Disk {
     medium: MemoryStorage,
     writes: AtomicU32,
@@ -146,7 +148,8 @@ fn a_log_that_ends_waits_for_the_seal_that_is_on_its_way() {
     }
 }
 
-/// A record may be on its way in another one's frame before its committer comes: that one is woken with the frame.
+/// Another thread's frame may already carry a record when its committer arrives. That committer
+/// must be woken when the frame completes.
 #[test]
 fn who_comes_late_for_a_record_that_is_under_way_is_woken() {
     for _ in 0..50 {

@@ -1,4 +1,4 @@
-//! What `inspect` says of a region: every part by itself, and never a panic.
+//! `inspect` reports on each part of a region separately, and never panics.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 use proptest::prelude::*;
@@ -31,7 +31,8 @@ fn claim(storage: &Arc<MemoryStorage>, node: u32) -> Log<Arc<MemoryStorage>> {
     found.claim(Claim::new(owner, Fencing::Unfenced)).unwrap()
 }
 
-/// Two epochs: records 1 to 20, a checkpoint up to 15, records 21 to 30, and an object.
+/// Builds a log with two epochs: records 1 to 20, a checkpoint at 15, records 21 to 30, and an
+/// object.
 fn used_region() -> Arc<MemoryStorage> {
     let storage = new_region();
     let log = claim(&storage, 1);
@@ -60,7 +61,7 @@ fn worst(inspection: &Inspection) -> Vec<(String, Health)> {
         .collect()
 }
 
-/// The same region with these bytes inverted.
+/// Returns a copy of the region with the given byte ranges inverted.
 fn damaged(storage: &MemoryStorage, ranges: &[(u64, u64)]) -> MemoryStorage {
     let mut image = storage.image();
     let index = |offset: u64| usize::try_from(offset).unwrap();
@@ -139,7 +140,7 @@ fn every_part_of_a_used_log_is_told() {
     assert!(log.chunks.used >= 3);
 }
 
-/// Its segment is not begun yet, or holds what another epoch has left there long ago.
+/// The epoch's segment has not been written yet, or still holds data from a much older epoch.
 #[test]
 fn a_term_without_records_is_good_and_names_its_owner() {
     let storage = used_region();
@@ -164,7 +165,7 @@ fn a_term_without_records_is_good_and_names_its_owner() {
         };
         assert_eq!(told, started);
         if node % 4 == 0 {
-            // The ring moves on.
+            // Advance the ring.
             let log = claim(&storage, node);
             log.append_durable(b"one more").unwrap();
             log.checkpoint(Lsn(next), b"all of it").unwrap();
@@ -213,7 +214,7 @@ fn damage_in_acknowledged_records_is_corrupt_with_its_range() {
         .find(|segment| segment.role == Role::Sealed)
         .unwrap();
     let place = sealed.offset + sealed.used_bytes - 100;
-    // The last block may stand in a shadow slot too.
+    // The last block may also be in a shadow slot.
     let shadows = (sealed.offset - 8192, sealed.offset);
     let inspection = look(&damaged(&storage, &[(place, place + 8), shadows]));
     let bad = worst(&inspection);
@@ -225,7 +226,7 @@ fn damage_in_acknowledged_records_is_corrupt_with_its_range() {
     assert!(inspection.refused.is_some());
 }
 
-/// The superblock says what was durable: an end before that is damage, though nothing is there that shows it.
+/// A log that ends before the superblock's watermark is damaged, even without other evidence.
 #[test]
 fn a_log_that_ends_too_early_is_corrupt_from_there_to_the_end_of_its_segment() {
     let storage = new_region();
@@ -303,7 +304,7 @@ fn a_damaged_object_is_named() {
     );
 }
 
-/// The same region, and the catalogue that was written last is damaged.
+/// Returns a copy of the region with its newest catalogue damaged.
 fn without_the_newest_catalogue(storage: &MemoryStorage) -> MemoryStorage {
     let log = look(storage).log.unwrap();
     let newest = log.catalogues.iter().find(|it| it.newest).unwrap();
@@ -339,7 +340,7 @@ fn an_object_that_may_be_older_is_neither_good_nor_handed_out() {
         .unwrap_err()
         .to_string();
     assert!(error.contains("may be older"), "{error}");
-    // The checkpoint was not changed by what is lost.
+    // The lost catalogue did not change the checkpoint.
     let (upto, _) = extract(&lost, Which::Checkpoint).unwrap().unwrap();
     assert_eq!(upto, Lsn(15));
 }
@@ -464,7 +465,7 @@ proptest! {
         let inspection = look(&storage);
         let opened = open(storage_ref(&storage), &mut ()).is_ok();
         prop_assert_eq!(inspection.refused.is_none(), opened);
-        // What opens has no part that is lost, objects and their kind aside.
+        // In a log that opens, only objects may be corrupt.
         if opened {
             for part in inspection.parts() {
                 prop_assert!(!part.health.is_corrupt() || part.name.starts_with("object"), "{:?}", part);

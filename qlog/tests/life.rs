@@ -1,4 +1,4 @@
-//! The life of a log: created, claimed, written, checkpointed, handed over, and found again.
+//! The lifecycle of a log: create, claim, write, checkpoint, hand over and recover.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 use qlog::storage::MemoryStorage;
@@ -108,7 +108,7 @@ fn large_records_and_batches_come_back() {
     ));
 }
 
-/// Frames of all sizes lie across the pieces that a long log is read in, ahead of their check.
+/// Frames of all sizes straddle the pieces in which a long log is read ahead.
 #[test]
 fn a_long_log_is_read_once_and_comes_back() {
     const MIB: u64 = 1 << 20;
@@ -147,7 +147,7 @@ fn a_long_log_is_read_once_and_comes_back() {
     };
     assert_eq!(look(&counted).records, written);
     let read = counted.read.into_inner();
-    // Padding, the rest of the last segment, and the beginnings of those that are not in use.
+    // Allow for padding, the rest of the last segment, and the starts of unused segments.
     assert!(read < used + 8 * MIB, "{read} bytes were read of {used}");
 }
 
@@ -204,12 +204,13 @@ fn a_full_log_says_so_and_goes_on_after_a_checkpoint() {
     assert!(count > 20 * 50, "{count}");
 }
 
-/// A batch stays in the segment that it was begun for: all segments that appends may use are full but for a few blocks.
+/// A batch stays in the segment in which it started, so every segment available to appends fills up
+/// to within a few blocks.
 #[test]
 fn a_batch_that_grows_leaves_no_segment_half_empty() {
     let storage = new_region();
     let (_, log) = claim(&storage);
-    log.append_durable(&[7; 30_000]).unwrap(); // The first segment may be left from now on.
+    log.append_durable(&[7; 30_000]).unwrap(); // This allows a rollover from the first segment.
     let full = loop {
         match log.append(&[7; 1000]) {
             Ok(_never_committed) => {}

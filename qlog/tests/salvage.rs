@@ -1,4 +1,4 @@
-//! What a rescue keeps of a log that does not open.
+//! Tests which data `salvage` recovers from a log that does not open.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 use qlog::inspect::inspect;
@@ -44,7 +44,7 @@ fn claim(storage: &Arc<MemoryStorage>) -> Log<Arc<MemoryStorage>> {
     found.claim(claim).unwrap()
 }
 
-/// Records 1 to 30, checkpoints up to 10 and up to 20, then what `last` does.
+/// Builds a log with records 1 to 30 and checkpoints at 10 and 20, then calls `last` on it.
 fn region(last: impl FnOnce(&Log<Arc<MemoryStorage>>)) -> Arc<MemoryStorage> {
     let storage = new_region();
     let log = claim(&storage);
@@ -60,7 +60,7 @@ fn region(last: impl FnOnce(&Log<Arc<MemoryStorage>>)) -> Arc<MemoryStorage> {
     storage
 }
 
-/// Where parts of these names are.
+/// Returns the byte ranges of the parts whose names match `wanted`.
 fn places(storage: &MemoryStorage, wanted: impl Fn(&str) -> bool) -> Vec<Range<u64>> {
     let parts = inspect(storage, &mut |_, _| {}).parts();
     let found: Vec<_> = parts
@@ -95,7 +95,7 @@ fn refused(storage: &Arc<MemoryStorage>) -> bool {
     )
 }
 
-/// The rescue, and what the new log holds.
+/// Salvages the log, and returns the result and the new log's contents.
 fn rescue(storage: &MemoryStorage) -> (Salvaged, Seen) {
     let new = Arc::new(MemoryStorage::new(REGION, 4096));
     let salvaged = salvage(storage, Arc::clone(&new), format(), &mut |_| {}).unwrap();
@@ -152,7 +152,8 @@ fn nothing_is_copied_when_no_checkpoint_is_whole_and_records_are_gone_with_them(
     );
 }
 
-/// Both copies of both superblocks of an epoch are damaged: the newest that is left is of the one before.
+/// Damages all superblock copies of `epoch`, so that the newest remaining one is from the previous
+/// epoch.
 fn lose_superblocks_of(storage: &MemoryStorage, epoch: u64) {
     let slot = format!("superblock slot {epoch}");
     let copies = places(storage, |name| name.starts_with(&slot));
@@ -190,14 +191,15 @@ fn the_epochs_of_the_new_log_go_on_from_the_highest_that_is_found() {
         (epoch.0, claim(&new).epoch().0)
     };
     assert_eq!(epoch_after(&storage), (8, 9));
-    // Nobody but the heads of the segments knows of the last one now.
+    // Only the segment heads will show the last epoch.
     claim(&storage).append_durable(b"of epoch 8").unwrap();
     lose_superblocks_of(&storage, 8 % 4);
     assert!(refused(&storage));
     assert_eq!(epoch_after(&storage), (9, 10));
 }
 
-/// Of an owner that was deposed: the claim has cut it off, though its superblocks are lost.
+/// The next claim made the deposed owner's record void, even though that claim's superblocks are
+/// lost.
 #[test]
 fn a_late_record_of_the_epoch_before_is_not_copied() {
     let storage = new_region();
@@ -224,7 +226,7 @@ fn a_late_record_of_the_epoch_before_is_not_copied() {
     assert_eq!(seen.records, (1..=10).collect::<Vec<_>>());
 }
 
-/// Everything of the ring is gone, and the superblock says that there was something.
+/// Zeroes the whole ring, while the superblock still refers to records.
 fn without_a_ring(storage: &MemoryStorage) {
     let layout = format().layout().unwrap();
     let ring = layout.shadow(0, 0)..layout.catalogue(0);
@@ -246,7 +248,7 @@ fn objects_are_copied_when_there_was_no_checkpoint_and_all_records_are_gone() {
     assert_eq!(seen, Seen::default());
 }
 
-/// Appends until the log is full, and commits after so many; the last record.
+/// Fills the log, committing every `batch` records, and returns the last LSN.
 fn fill(log: &Log<Arc<MemoryStorage>>, batch: u64) -> Lsn {
     let mut last = None;
     loop {
@@ -263,7 +265,7 @@ fn fill(log: &Log<Arc<MemoryStorage>>, batch: u64) -> Lsn {
 
 #[test]
 fn a_full_log_fits_into_one_of_the_same_sizes() {
-    // Segments that are smaller than the largest frame, and larger.
+    // Cover segments that are both smaller and larger than the largest frame.
     for (region, segment, batch) in [(1, 64, 2), (1, 64, 7), (1, 64, 1000), (12, 2048, 50)] {
         let region = region << 20;
         let format = Format::for_region(region, 4096).unwrap();
@@ -282,10 +284,11 @@ fn a_full_log_fits_into_one_of_the_same_sizes() {
     }
 }
 
-/// The first segment of an epoch takes a few records less than the others, and here the first one is not kept.
+/// An epoch's first segment holds slightly fewer records than the others, and the source has
+/// already dropped its first segment.
 #[test]
 fn a_log_that_needs_a_larger_ring_gets_one() {
-    // Of four segments two are for records, whoever writes them.
+    // In a ring of four, any owner can use only two segments for records.
     let format = format().with_ring(4, 64 << 10).unwrap();
     let new_storage = || Arc::new(MemoryStorage::new(REGION, 4096));
     let (storage, new) = (new_storage(), new_storage());

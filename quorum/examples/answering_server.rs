@@ -1,11 +1,14 @@
-//! A type of resources in Rust: a server that is online when it answers at its port, and not when its process is there.
+//! A resource type written in Rust: a server that counts as online when it accepts connections, not
+//! merely when its process exists.
 //!
 //! ```sh
 //! cargo build --release --package quorum --features cluster --example answering_server
-//! qctl resource add db.server program command=/usr/local/bin/answering_server server='/usr/sbin/db --port 5432' port=5432
+//! qctl resource add db.server program command=/usr/local/bin/answering_server \
+//!     server='/usr/sbin/db --port 5432' port=5432
 //! ```
 //!
-//! The contract is in `docs/own-types.md`. Nothing of this project is linked: JSON is read and written, that is all.
+//! The contract is in `docs/own-types.md`. The program only reads and writes JSON, and links no
+//! code from this project.
 
 #![expect(clippy::print_stdout, reason = "standard output is its way to talk")]
 
@@ -41,7 +44,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
                 Some(runs) => Some(runs),
                 None => start(&given("server"), &notes)?,
             };
-            // While it says how far it is, it may take as long as it needs.
+            // A start does not time out while it keeps reporting progress.
             while !answers(port) {
                 if !server.as_ref().is_some_and(Server::lives) {
                     return Ok(fails("it ended before it answered"));
@@ -63,13 +66,14 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
         "stop" => {
             if let Some(server) = noted(&notes) {
                 Command::new("kill").arg(&server.pid).status()?;
-                // One that never ends is ended when the time for a stop is over.
+                // A server that never exits is killed when the stop times out.
                 while server.lives() {
                     sleep(A_MOMENT);
                 }
             }
         }
-        // Nothing but processes is left of it, and those are dead when `clear` comes.
+        // `clear` is not needed: the server leaves only processes behind, and those are dead by
+        // then.
         _ => return Ok(ExitCode::from(UNKNOWN_ACTION)),
     }
     Ok(ExitCode::SUCCESS)
@@ -95,7 +99,7 @@ fn answers(port: u16) -> bool {
     TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok()
 }
 
-/// A process, and when it began: its number alone can be another's later.
+/// A process, identified by PID and start time because PIDs are reused.
 #[derive(PartialEq)]
 struct Server {
     pid: String,
@@ -120,7 +124,7 @@ impl Server {
     }
 }
 
-/// Starts it; none when it has ended at once.
+/// Starts the server. Returns `None` if it exits immediately.
 fn start(server: &str, notes: &str) -> std::io::Result<Option<Server>> {
     let child = Command::new("sh")
         .args(["-c", &format!("exec {server}")])
@@ -135,7 +139,7 @@ fn start(server: &str, notes: &str) -> std::io::Result<Option<Server>> {
     Ok(server)
 }
 
-/// The server that was started here, if it still runs.
+/// Returns the server recorded in the PID file, if it is still running.
 fn noted(notes: &str) -> Option<Server> {
     let text = fs::read_to_string(notes).ok()?;
     let (pid, begun) = text.split_once(' ')?;

@@ -1,4 +1,4 @@
-//! A program that knows that it runs in a cluster. It takes orders, as many a second as `apps/shop/rate` says.
+//! A cluster-aware program that takes orders at the rate per second set in `apps/shop/rate`.
 //!
 //! ```text
 //! qctl group create shop -- /usr/local/bin/cluster_aware /srv/shop/orders
@@ -6,8 +6,8 @@
 //! qctl group move shop b
 //! ```
 //!
-//! Each line of the file begins with the fencing number of its writer. A real store would refuse a number below the highest that it
-//! has seen.
+//! Each line of the file begins with the fencing number of its writer. A real store would refuse a
+//! number below the highest that it has seen.
 
 use nix::sys::signal::{SigSet, Signal};
 use quorum::client::{App, Notice};
@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::thread;
 use std::time::Duration;
 
-/// One order takes at most this long to write.
+/// Longest time that writing one order takes.
 const WRITE_MAX: Duration = Duration::from_millis(100);
 
 static RATE: AtomicU32 = AtomicU32::new(1);
@@ -31,7 +31,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut orders = File::options().append(true).create(true).open(path)?;
     let app = App::from_environment()?;
 
-    // SIGTERM follows the notice at once. A program that catches it has the resource's `stop_s` to finish.
+    // SIGTERM follows the notice at once. A program that catches it has the resource's `stop_s` to
+    // finish.
     let signals = SigSet::from_iter([Signal::SIGTERM]);
     signals.thread_block()?;
     thread::spawn(move || IS_STOPPED.store(signals.wait().is_ok(), Ordering::Relaxed));

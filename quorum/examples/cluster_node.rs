@@ -1,14 +1,16 @@
-//! A cluster node in a program of your own: it founds a cluster or joins one, and then runs the service.
+//! Embeds a cluster node in your own program, which founds or joins a cluster and then runs the
+//! service.
 //!
 //! ```sh
 //! cluster_node /tmp/a found a 127.0.0.1:4000 "emu:/tmp/disk?nexus=a" alpha
-//! QCTL_HOST_FILES=/tmp/a qctl cluster invite | cluster_node /tmp/b join b 127.0.0.1:4002 "emu:/tmp/disk?nexus=b"
+//! QCTL_HOST_FILES=/tmp/a qctl cluster invite |
+//!     cluster_node /tmp/b join b 127.0.0.1:4002 "emu:/tmp/disk?nexus=b"
 //! cluster_node /tmp/b        # every later start
 //! QCTL_HOST_FILES=/tmp/a qctl status
 //! ```
 //!
-//! The node keeps its files in the folder. `qctl` must be on the `PATH`: the service starts it as the monitor that
-//! runs the groups.
+//! The node keeps its files in the given directory. `qctl` must be on the `PATH`, because the
+//! service starts it as the monitor that runs the groups.
 
 #![expect(clippy::print_stdout, reason = "an example that reports what happens")]
 
@@ -32,14 +34,15 @@ fn main() -> Outcome {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     if run(&arguments)? {
-        // The service asks for a restart, for example after its address has changed. That needs a new process.
+        // The service asks for a restart, for example after its address has changed. That needs a
+        // new process.
         let why = Command::new("/proc/self/exe").arg(arguments[0]).exec();
         return Err(why.into());
     }
     Ok(())
 }
 
-/// Runs until the service ends. True if it is to be started again.
+/// Runs the service until it exits. Returns whether it should be restarted.
 pub(crate) fn run(arguments: &[&str]) -> Outcome<bool> {
     let (folder, rest) = arguments.split_first().ok_or(USAGE)?;
     let places = Places::under(Path::new(folder));

@@ -1,12 +1,15 @@
-//! A daemon of one's own in a hundred lines: it takes the disk that is named on its command line, keeps a log on
-//! that very disk, and counts in it how often it was started.
+//! A custom daemon in about a hundred lines. It takes the disk named on its command line, and
+//! counts its starts in a log on the same disk.
 //!
 //! ```sh
-//! cargo run --example daemon -- emu:/tmp/quorum?nexus=a --create      # makes the log, on a disk that nobody uses yet
-//! cargo run --example daemon -- emu:/tmp/quorum?nexus=a 1             # node 1; and nexus=b 2 in another terminal: kill one
+//! # Create the log on an unused disk.
+//! cargo run --example daemon -- emu:/tmp/quorum?nexus=a --create
+//! # Run node 1. Run `nexus=b 2` in another terminal, then kill one of the two.
+//! cargo run --example daemon -- emu:/tmp/quorum?nexus=a 1
 //! ```
 //!
-//! A last word names the times: `classic`, `default` or `fast`; every node of a cluster goes by the same.
+//! An optional last argument selects the timing profile: `classic`, `default` or `fast`. All nodes
+//! of a cluster must use the same one.
 
 #![expect(clippy::print_stdout, reason = "an example that tells what happens")]
 #![expect(
@@ -30,7 +33,7 @@ const USAGE: &str = "usage: daemon DISK --create | daemon DISK NODE [classic | d
 const CLUSTER: &str = "daemon-example";
 const BOUND: Duration = Duration::from_secs(5);
 
-/// What the daemon keeps: the number of terms that its cluster has seen.
+/// The daemon's persistent state: the number of terms that its cluster has seen.
 #[derive(Default)]
 struct Terms(u64);
 
@@ -82,7 +85,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut log = None;
     while let Some(notice) = notices.next() {
         match notice.what {
-            // The disk refuses everybody else: the log is ours to read and to write.
+            // The disk now rejects all other nodes, so this node may read and write the log.
             Happening::Arbitration(Event::Held { .. } | Event::Retaken { .. }) => {
                 if let Some(ownership) = arbiter.ownership() {
                     let won = on_win(&lun, &ownership)?;
@@ -90,7 +93,8 @@ fn main() -> Result<(), Box<dyn Error>> {
                     log = Some(won);
                 }
             }
-            // What the disk cannot fence (an address, a mount elsewhere) may start.
+            // Services that the disk cannot fence, such as an address or another mount, may now
+            // start.
             Happening::Arbitration(Event::Owner { .. }) => println!("owner: services may start"),
             Happening::Arbitration(Event::Stopped(why)) => on_loss(&format!("{why:?}"), log.take()),
             Happening::SelfStopTimer { .. } => on_loss("the proof ran out", log.take()),
@@ -100,7 +104,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// The arbiter defends the disk only while it is fed: a real daemon does this from what proves that its service is well.
+/// Feeds the arbiter, which defends the disk only while it is fed. A real daemon would do this from
+/// its health check.
 fn feed(arbiter: &Arc<Arbiter>) {
     let arbiter = Arc::downgrade(arbiter);
     std::thread::spawn(move || {
@@ -151,7 +156,8 @@ fn on_win(lun: &Lun, ownership: &Ownership) -> Result<Log<LunStorage>, Box<dyn E
         replay: Terms(terms),
         ..
     } = claim(storage, ownership, CLUSTER, 0, Terms::default)?;
-    // Before anything is appended: whoever was killed behind its last record may have left no room for another.
+    // Checkpoint before appending: an owner that was killed after its last record may have left the
+    // log full.
     let position = log.position();
     if position.wants_checkpoint {
         log.checkpoint(Lsn(position.durable.0 - 1), &terms.to_le_bytes())?;

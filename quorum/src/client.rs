@@ -1,7 +1,7 @@
 //! For programs that talk to a cluster, and for those that run in one as a group.
 //!
-//! [`App`] is the view of a program that the cluster has started: its settings, its right to run, and notice of a move.
-//! [`AdminClient`] sends any of the [`requests`].
+//! [`App`] is the view of a program that the cluster has started: its settings, its right to run,
+//! and notice of a move. [`AdminClient`] sends any of the [`requests`].
 //!
 //! ```no_run
 //! use quorum::client::App;
@@ -32,13 +32,13 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::Duration;
 
-/// The service answers from its own copy within this time.
+/// Timeout for a request, which the service serves from its own replica.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
-/// A service that is restarting is tried again at this interval.
+/// Interval between attempts to reconnect to a restarting service.
 const RECONNECT: Duration = Duration::from_millis(200);
 
-/// Waiting for a notice reads the files at this interval.
+/// Interval at which the files are polled while waiting for a notice.
 const NOTICE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Names below `apps/APPLICATION/`, with their values.
@@ -57,7 +57,7 @@ pub struct App {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AppError {
-    /// Its environment names no group.
+    /// The environment names no group.
     #[error("this program was not started by the cluster: QCTL_GROUP is not set")]
     NoGroup,
     /// The group is not assigned to this node.
@@ -65,25 +65,28 @@ pub enum AppError {
     NotHere(String),
 }
 
-/// The right to run, as it was when it was read.
+/// A snapshot of the group's right to run.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Right {
-    /// Until then the group starts nowhere else unless it has stopped here, on the clock of [`now`]. None: the assignment is over.
+    /// The time, on the clock of [`now`], before which the group does not start elsewhere unless it
+    /// has stopped here. `None` if the assignment has ended.
     pub until: Option<Instant>,
-    /// Why the group is about to be stopped here. It is published before any of its resources is told to stop.
+    /// Why the group is about to stop on this node. Published before any of its resources is asked
+    /// to stop.
     pub notice: Option<Notice>,
 }
 
 impl Right {
-    /// How much of it is left now. Zero: it is not proved, though it may be again unless the assignment is over.
+    /// Returns the time remaining. Zero means that the right is not currently proved; it may be
+    /// renewed unless the assignment has ended.
     #[must_use]
     pub fn left(&self) -> Duration {
         self.until
             .map_or(Duration::ZERO, |until| until.saturating_since(now()))
     }
 
-    /// Is it proved for longer than this, from now on?
+    /// Returns whether more than `span` remains.
     #[must_use]
     pub fn lasts(&self, span: Duration) -> bool {
         self.left() > span
@@ -91,21 +94,22 @@ impl Right {
 }
 
 impl App {
-    /// The program that the cluster has started with `QCTL_GROUP` in its environment.
+    /// Identifies the calling program from `QCTL_GROUP`, which the cluster sets when it starts the
+    /// program.
     ///
     /// # Errors
-    /// [`AppError`].
+    /// See [`AppError`].
     pub fn from_environment() -> Result<Self, AppError> {
         let group = env::var("QCTL_GROUP").map_err(|_unset| AppError::NoGroup)?;
         let played = crate::host::host_files().map(|folder| folder.join("run"));
         Self::of_group(&played.unwrap_or_else(|| "/run/qctl".into()), &group)
     }
 
-    /// A program of this group, on the node whose sockets are in `run`: usually `/run/qctl`. It belongs to the assignment that
-    /// its environment names, or else to the present one.
+    /// Creates a handle for `group` on the node whose sockets are in `run`, usually `/run/qctl`.
+    /// Uses the assignment named in the environment, or else the current one.
     ///
     /// # Errors
-    /// [`AppError::NotHere`].
+    /// Returns [`AppError::NotHere`] if the group is not assigned to this node.
     pub fn of_group(run: &Path, group: &str) -> Result<Self, AppError> {
         let not_here = || AppError::NotHere(group.to_owned());
         check_name(group).map_err(|_why| not_here())?;
@@ -122,23 +126,25 @@ impl App {
         })
     }
 
-    /// Its group.
+    /// Returns the group's name.
     #[must_use]
     pub fn group(&self) -> &str {
         &self.group
     }
 
-    /// A number that is higher for every later start of the group, on any node. A store that remembers the highest one that it
-    /// has seen, and refuses lower ones, is safe from a late writer whatever the clocks do.
+    /// Returns the fencing number, which increases with every start of the group on any node. A
+    /// store that rejects numbers below the highest it has seen is safe from late writers,
+    /// regardless of clocks.
     #[must_use]
     pub const fn fence(&self) -> u64 {
         self.fence
     }
 
-    /// Reads the right to run from two small files in memory. It sends no request, so it works while the service hangs or restarts.
+    /// Reads the right to run from two small files in memory. It sends no request, so it works
+    /// while the service hangs or restarts.
     #[must_use]
     pub fn right(&self) -> Right {
-        // The end is read first: see the module `published`.
+        // Read the expiry first; see the module `published`.
         let until = File::open(self.rights.join(published::UNTIL)).ok();
         let until = until.as_ref().and_then(published::read_until);
         let own = assigned(&self.rights, &self.group).filter(|one| one.fence == self.fence);
@@ -160,10 +166,10 @@ impl App {
         }
     }
 
-    /// The settings below `apps/APPLICATION/`. They may be out of date on a node that is cut off.
+    /// Returns the settings below `apps/APPLICATION/`. They may be stale on a node that is cut off.
     ///
     /// # Errors
-    /// [`AdminError`].
+    /// See [`AdminError`].
     pub fn settings(&self, application: &str) -> Result<Settings, AdminError> {
         let below = format!("apps/{application}");
         let values = self.client.ask(
@@ -175,10 +181,11 @@ impl App {
         Ok(relative(&below, &values))
     }
 
-    /// The same settings, with every change that was acknowledged before this call on any node.
+    /// Like `settings`, but includes every change that any node acknowledged before this call.
     ///
     /// # Errors
-    /// [`AdminError`], also if this node cannot reach the owner of the quorum disk.
+    /// Returns an [`AdminError`], including when this node cannot reach the owner of the quorum
+    /// disk.
     pub fn latest_settings(&self, application: &str) -> Result<Settings, AdminError> {
         let below = format!("apps/{application}");
         let request = GetConfig { below };
@@ -186,11 +193,11 @@ impl App {
         Ok(relative(&request.below, &reading.value))
     }
 
-    /// Calls `each` with all of those settings, now and after every change, until it returns false. It goes on across restarts
-    /// of the service.
+    /// Calls `each` with all of the application's settings, now and after every change, until it
+    /// returns false. The watch survives restarts of the service.
     ///
     /// # Errors
-    /// [`AdminError`], for anything other than a service that is away.
+    /// Returns any [`AdminError`] other than an unavailable service.
     pub fn watch_settings(
         &self,
         application: &str,
@@ -218,7 +225,7 @@ impl App {
         }
     }
 
-    /// The service of this node, for any other request.
+    /// Returns the client for this node's service, for other requests.
     #[must_use]
     pub const fn client(&self) -> &AdminClient {
         &self.client

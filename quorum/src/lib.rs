@@ -1,22 +1,23 @@
-//! Arbitration of a quorum disk, and the cluster service that stands on it.
+//! Arbitration of a quorum disk, and the cluster service built on it.
 //!
-//! The decisions are in the package `quorum-core`, which touches no world; this crate drives them.
+//! The decisions are made in the package `quorum-core`, which performs no I/O; this crate drives
+//! them.
 //!
-//! | module | what it is |
-//! |---|---|
-//! | [`arbiter`] | takes a shared disk, keeps it, and says for how long that is proved |
-//! | [`block`] | a block device of this host: what is on it, and who keeps it |
-//! | [`host`] | its clock, its watchdog, the priority of a thread, where files are kept |
-//! | [`keeper`] | keeps commands, and stops or freezes them in time without help |
-//! | [`lun`] | a log's storage on the disk itself, for its owner only |
-//! | [`log`] | the log of a quorum disk: claimed by its owner, parked at a hand-over |
-//! | `client` | for programs that talk to a cluster or run in one; with the feature `client` |
-//! | `kinds` | the types of resources that a cluster knows; with the feature `cluster` |
-//! | `monitor` | keeps many resources, each until its deadline; with the feature `cluster` |
-//! | `service` | the cluster service around its decisions; with the feature `cluster`. Its requests and their client alone: `client` |
+//! | module | purpose | feature |
+//! |---|---|---|
+//! | [`arbiter`] | takes and defends a shared disk, and reports how long ownership is proved | |
+//! | [`block`] | a local block device's contents and users | |
+//! | [`host`] | the clock, the watchdog, thread priorities and file locations | |
+//! | [`keeper`] | supervises commands, and stops or freezes them in time without help | |
+//! | [`lun`] | a log's storage on the raw disk, for its owner only | |
+//! | [`log`] | the log of a quorum disk: claimed by its owner, parked at a hand-over | |
+//! | `client` | for programs that talk to a cluster or run in one | `client` |
+//! | `kinds` | the resource types | `cluster` |
+//! | `monitor` | runs many resources, each until its deadline | `cluster` |
+//! | `service` | the cluster service; its requests and client need only `client` | `cluster` |
 //!
-//! With the default features this is arbitration alone: threads and bounded queues, no TLS, no HTTP, no
-//! async runtime.
+//! With the default features the crate provides only arbitration: threads and bounded queues,
+//! without TLS, HTTP or an async runtime.
 
 pub mod arbiter;
 pub mod block;

@@ -1,10 +1,10 @@
-//! The log of a quorum disk in its owner's hand: claimed after the barrier, resumed only after a clean round, parked
-//! at a hand-over.
+//! The owner's access to a quorum disk's log, which is claimed after the barrier, resumed only
+//! after a clean round, and parked at a hand-over.
 //!
 //! ```text
 //!   Held ──claim──► Log ──append, checkpoint──► … ──park──► Arbiter::park
-//!                    │ a write that met an attention, an abort, an error
-//!                    └──► the handle has ended ──a clean round──► claim again: read anew, verified anew
+//!                    │ a write gets a unit attention, an abort or an error
+//!                    └──► the handle is dead ──clean round──► claim again: reread and verify
 //! ```
 
 use crate::arbiter::{Fenced, Ownership, Stage};
@@ -13,8 +13,8 @@ use quorum_core::times::Times;
 use std::io;
 use std::sync::Arc;
 
-/// How often a claim is tried, each time after a further clean round: attentions of a reset, each told once, are soon
-/// used up; a disk that goes on failing is told to be so.
+/// Maximum number of claim attempts, each after another clean round. A reset's unit attentions are
+/// reported once each and soon run out; a disk that keeps failing causes an error.
 const TRIES: usize = 5;
 
 impl Proof for Ownership {
@@ -27,37 +27,38 @@ impl Proof for Ownership {
 /// Why the log could not be claimed.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// The disk is not this owner's any more.
+    /// This node no longer owns the disk.
     #[error(transparent)]
     Fenced(#[from] Fenced),
-    /// Where it is cannot be opened.
+    /// The log's storage cannot be opened.
     #[error("the log: {0}")]
     Storage(#[from] io::Error),
-    /// It does not open.
+    /// The log cannot be opened.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// It cannot be claimed.
+    /// The log was opened, but cannot be claimed.
     #[error(transparent)]
     Claim(#[from] ClaimError),
-    /// It is another cluster's.
+    /// The log belongs to another cluster.
     #[error("the log belongs to cluster \"{found}\", not to \"{wanted}\"")]
     Foreign {
         /// The name in the log.
         found: String,
-        /// This cluster's.
+        /// This cluster's name.
         wanted: String,
     },
-    /// It was made for other times than those in force here: a node that goes by them would be foreign.
+    /// The log was created with different timing parameters, so nodes that follow it would be
+    /// incompatible with this one.
     #[error("the log was made for other times than those that this node goes by")]
     OtherTimes,
 }
 
-/// Whose log it has to be.
+/// The cluster that a log must belong to.
 #[derive(Clone, Copy, Debug)]
 pub struct Wanted<'a> {
     /// The cluster's name.
     pub name: &'a str,
-    /// The times in force; none: whatever the log was made for.
+    /// The timing parameters in force, or `None` to accept any.
     pub times: Option<&'a Times>,
 }
 
@@ -68,8 +69,8 @@ impl<'a> From<&'a str> for Wanted<'a> {
 }
 
 impl Wanted<'_> {
-    /// Refuses a log of another cluster, or for other times. One that names no cluster is anybody's, and one that names no
-    /// times goes with any.
+    /// Rejects a log of another cluster or with other timing parameters. A log without a cluster
+    /// name matches any cluster, and one without timing parameters matches any parameters.
     ///
     /// # Errors
     /// [`LogError::Foreign`], [`LogError::OtherTimes`].
@@ -88,21 +89,21 @@ impl Wanted<'_> {
     }
 }
 
-/// What a claim gave.
+/// The result of a successful claim.
 #[derive(Debug)]
 pub struct Claimed<S, R> {
-    /// The log; everything in it so far went into `replay`.
+    /// The log, whose existing contents have been passed to `replay`.
     pub log: Log<S>,
-    /// What was replayed into.
+    /// The state into which the log was replayed.
     pub replay: R,
-    /// What was found and did no harm.
+    /// Harmless anomalies that were found.
     pub notes: Vec<qlog::Note>,
 }
 
-/// Reads the log and begins an epoch on it, as the owner of the disk it is on.
+/// Reads the log and begins a new epoch, as the owner of its disk.
 ///
-/// A read or write that meets an attention fails; it is tried again only after ownership was proved once more, from the
-/// beginning, with a new storage and a new `replay`.
+/// A read or write that gets a unit attention fails. The claim then starts over with a new storage
+/// and a new `replay`, but only after ownership has been proved again.
 ///
 /// # Errors
 /// [`LogError`].
@@ -120,7 +121,7 @@ pub fn claim<'a, S: Storage, R: Replay>(
     claim_opened(open, ownership, cluster.into(), node)
 }
 
-/// As [`claim`], with the caller's own way to open the log.
+/// Like [`claim`], with a custom function that opens the log.
 pub(crate) fn claim_opened<S: Storage, R>(
     mut open: impl FnMut() -> Result<(Recovered<S>, R), LogError>,
     ownership: &Ownership,
@@ -155,19 +156,21 @@ pub(crate) fn claim_opened<S: Storage, R>(
 /// Why a log could not be parked.
 #[derive(Debug, thiserror::Error)]
 pub enum ParkError {
-    /// It holds the disk, and is not its owner yet: what an owner before it runs may not have ended, and whoever reads
-    /// a mark does not wait for that. Nothing was sent: give the disk back without a mark.
+    /// This node holds the disk but is not its owner yet. The previous owner's work may still be
+    /// running, and a node that reads a parked mark would not wait for it. Nothing was sent:
+    /// release the disk without a mark.
     #[error(
         "not the owner yet: what the disk cannot fence may still run on a node before this one"
     )]
     NotOwner,
-    /// The mark was sent, and nobody knows whether it arrived: the disk counts as parked all the same.
+    /// The mark was sent, but may not have arrived. The disk counts as parked regardless.
     #[error(transparent)]
     Write(#[from] qlog::WriteError),
 }
 
-/// Sends the mark of a hand-over; then comes [`crate::arbiter::Arbiter::park`]. Everything that writes, and everything that
-/// the disk cannot fence, has ended before: the next owner starts its own at once.
+/// Writes the parked mark for a hand-over; call [`crate::arbiter::Arbiter::park`] next. All
+/// writers, and everything that the disk cannot fence, must have stopped first, because the next
+/// owner starts at once.
 ///
 /// # Errors
 /// [`ParkError`].
@@ -193,7 +196,8 @@ fn begin<S: Storage>(
     Ok((log, notes))
 }
 
-/// Attentions pass; damage and other owners do not.
+/// Returns whether a retry may succeed. Unit attentions are transient; damage and other owners are
+/// not.
 fn may_pass(error: &LogError) -> bool {
     match error {
         LogError::Open(OpenError::Read { .. } | OpenError::NoSuperblock { .. })

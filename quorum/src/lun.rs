@@ -1,29 +1,33 @@
-//! A log on a raw logical unit, written through the very nexus that holds the reservation.
+//! A log's storage on a raw logical unit, written through the nexus that holds the reservation.
 //!
 //! ```text
-//!   qlog ──► LunStorage ── ownership.check() ──► Device ──► the disk, which refuses everybody else
+//!   qlog ──► LunStorage ── ownership.check() ──► Device ──► the disk, which rejects other nodes
 //!            LunReader  ── reads only
 //! ```
 //!
 //! Invariants:
-//! * a [`LunStorage`] is made from an [`Ownership`] only, and each write asks it first: after its deadline a write
-//!   fails, whatever the disk would do;
-//! * no write outlives the proof: its bound is what is left of it, at most the command bound;
-//! * an attention, an abort, or a write without an answer is an error, and the last thing that this storage does: it may
-//!   be a sign that the reservation is gone. Whoever owns the disk makes a new storage after a clean round, and verifies
-//!   the log's tail again;
-//! * a read without an answer is repeated in smaller pieces for a limited time, by an owner only after a further
-//!   clean round;
+//! * a [`LunStorage`] requires an [`Ownership`], and checks it before each write: after its
+//!   deadline a write fails, whatever the disk would do;
+//! * no write outlives the proof of ownership: its timeout is the proof's remaining time, at most
+//!   the command timeout;
+//! * a unit attention, an abort or an unanswered write is an error that disables the storage,
+//!   because the reservation may be gone. The owner creates a new storage after a clean round, and
+//!   verifies the log's tail again;
+//! * an unanswered read is retried in smaller pieces for a limited time, and by an owner only after
+//!   another clean round;
 //! * only MEDIUM ERROR is reported as damage.
 //!
-//! A write counts as durable only after SYNCHRONIZE CACHE, whatever the unit claims. Linux' own target takes FUA and leaves the
-//! write in the cache of a disk that has no FUA, and it reports that it has no write cache (WCE 0) over a buffered file when it
-//! is set up so. It carries out SYNCHRONIZE CACHE in both cases. The exception is a disk that `qctl` hosts itself, which
-//! flushes its whole file before it answers a write.
+//! A write counts as durable only after SYNCHRONIZE CACHE, whatever the unit claims. The Linux
+//! target accepts FUA but leaves the write in the cache of a disk without FUA, and it can be
+//! configured to report no write cache (WCE 0) over a buffered file. It carries out SYNCHRONIZE
+//! CACHE in both cases. The exception is a disk that `qctl` hosts itself, which flushes its whole
+//! file before it acknowledges a write.
 //!
-//! Reads tell nothing about ownership, so a [`LunReader`] needs none: a contender looks for a parked mark.
+//! Reads are independent of ownership, so a [`LunReader`] needs none; a contender uses it to look
+//! for a parked mark.
 //!
-//! A log need not have the whole unit: [`Lun::part`] is a range of it, a partition say, whose first byte is the log's.
+//! A log need not occupy the whole unit: [`Lun::part`] selects a range, such as a partition, at
+//! whose first byte the log begins.
 
 mod failure;
 mod pace;
@@ -43,14 +47,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// The most that one write moves: what every host adapter takes.
+/// Maximum size of one write, which every host adapter supports.
 const TRANSFER_BYTES_MAX: usize = 256 << 10;
 
-/// The most that one read is tried with. Where the unit or the host adapter takes less, it is found out by trying: a read
-/// that was refused changes nothing.
+/// Maximum size of one read. A lower limit of the unit or host adapter is found by trial, since a
+/// rejected read changes nothing.
 const READ_BYTES_MAX: usize = 4 << 20;
 
-/// The size of the first transfers to a hosted disk, whose link may be narrow.
+/// The size of the first transfers to a hosted disk, whose link may be slow.
 const HOSTED_FIRST_BYTES: usize = 32 << 10;
 
 /// A read is given up when it has made no progress for this long and cannot be made smaller.
@@ -59,27 +63,29 @@ const READ_PATIENCE: Duration = Duration::from_secs(2);
 /// The pause before a read is repeated. An arbiter on the same session gets its turn meanwhile.
 const READ_PAUSE: Duration = Duration::from_millis(20);
 
-/// What the unit has at least to say how large it is: nobody's ownership hangs on it.
+/// Minimum timeout of the initial capacity query, on which no ownership depends.
 const FIRST_LOOK: Duration = Duration::from_secs(5);
 
-/// Attentions that may stand before an answer: one for each kind of reset, and the change of a reservation.
+/// Maximum number of unit attentions before a reply: one for each kind of reset, and for a
+/// reservation change.
 const ATTENTIONS_MAX: usize = 8;
 
-/// Where a part of a unit may begin: a log writes units of at least this, and each must be whole on the medium, too.
+/// Required alignment of a part, in bytes. A log writes units of at least this size, which must be
+/// aligned on the medium too.
 const PART_ALIGN: u64 = 4096;
 
-/// Bytes, each with its place.
+/// Cached reads, each with its byte offset.
 type Remembered = Vec<(u64, Vec<u8>)>;
 
 /// A logical unit that blocks are read from and written to, or a part of one.
 #[derive(Clone)]
 pub struct Lun {
     shared: Arc<Shared>,
-    /// Its bytes on the unit.
+    /// The byte range on the unit.
     range: Range<u64>,
-    /// What was written last under the present owner can be read, though the log has ended over an error since.
+    /// Whether the current owner's last write is readable, although the log has failed since.
     has_arrived: Arc<AtomicBool>,
-    /// What was read ahead, each with its place: for whoever owns the disk next.
+    /// Data that was read ahead for the disk's next owner.
     remembered: Arc<Mutex<Remembered>>,
 }
 
@@ -110,16 +116,17 @@ impl std::fmt::Debug for Lun {
 }
 
 impl Lun {
-    /// Asks the unit for its size, which may take a little longer. `bound` is for each command from then on.
+    /// Opens the unit and queries its size, which may take longer than `timeout`. That applies to
+    /// every later command.
     ///
     /// # Errors
-    /// When it does not say, or says what no log can use.
+    /// Fails if the unit does not report its size, or has a block size that a log cannot use.
     pub fn open(device: Box<dyn Device>, bound: Duration) -> io::Result<Self> {
         Self::open_with(device, bound, None)
     }
 
-    /// As [`Self::open`]; with `hosted`, for a disk that `qctl` hosts. Such a log has a connection
-    /// of its own, so its commands delay no arbiter and may take that long.
+    /// Like [`Self::open`]. `hosted` is a longer timeout for a disk that `qctl` hosts: its log has
+    /// a separate connection, so its commands delay no arbiter.
     pub(crate) fn open_with(
         mut device: Box<dyn Device>,
         bound: Duration,
@@ -130,7 +137,8 @@ impl Lun {
         };
         let (name, cdb) = (command.name(), command.cdb());
         let mut answer = [0; ALLOCATION_LENGTH_16 as usize];
-        // Attentions are told to whoever comes first; here that is nobody who could be misled by them.
+        // A unit attention goes to the first command. Consuming it here is safe, because nothing
+        // relies on it yet.
         let mut tries = ATTENTIONS_MAX;
         let moved = loop {
             let data = Data::In(&mut answer);
@@ -172,12 +180,12 @@ impl Lun {
         })
     }
 
-    /// These bytes of it alone, as a unit of that length: a partition. Whoever uses it reaches nothing beside it. Both
-    /// have one nexus, and send one command at a time.
+    /// Returns a byte range, such as a partition, as a unit that cannot access anything outside the
+    /// range. Both units share one nexus, and send one command at a time.
     ///
     /// # Errors
-    /// `InvalidInput` when the range is empty, not inside, not of whole blocks, or does not begin at a multiple of 4096
-    /// bytes.
+    /// Returns `InvalidInput` if the range is empty, out of bounds, not made of whole blocks, or
+    /// does not begin at a multiple of 4096 bytes.
     pub fn part(&self, range: Range<u64>) -> io::Result<Self> {
         let block = u64::from(self.shared.block_bytes);
         let refuse = |why: String| Err(io::Error::new(io::ErrorKind::InvalidInput, why));
@@ -202,34 +210,35 @@ impl Lun {
         })
     }
 
-    /// Every thread that sends its commands has this with it until the last one is back: for a log on the nexus of an
-    /// arbiter, [`crate::arbiter::Arbiter::companion`], so that no other arbiter has the nexus while a write of this
-    /// one is under way.
+    /// Keeps `with` alive in every thread that sends this unit's commands, until the last command
+    /// has returned. For a log on an arbiter's nexus, pass [`crate::arbiter::Arbiter::companion`],
+    /// so that no other arbiter gets the nexus while a write is in flight.
     pub fn accompany(&self, with: Companion) {
         lock(&self.shared.device).accompany(with);
     }
 
-    /// For looking, by anybody.
+    /// Returns a read-only storage, which needs no ownership.
     #[must_use]
     pub fn reader(&self) -> LunReader {
         LunReader(self.clone())
     }
 
-    /// For writing, by the owner.
+    /// Returns a writable storage for the owner.
     #[must_use]
     pub fn owned_by(&self, ownership: Ownership) -> LunStorage {
         self.has_arrived.store(false, Ordering::Release);
         LunStorage::new(self.clone(), Right::Owned(ownership))
     }
 
-    /// Since it was last [`Self::owned_by`] somebody the first thing that went wrong was a read, or came after the first copy of
-    /// what is written twice. So whoever looks finds what was written last.
+    /// Returns whether the first failure since [`Self::owned_by`] was a read, or came after the
+    /// first copy of a duplicated write. In both cases a reader finds the last write.
     #[must_use]
     pub fn only_a_read_failed(&self) -> bool {
         self.has_arrived.load(Ordering::Acquire)
     }
 
-    /// For writing on the word of an operator that nobody else does: to make a log on a disk that no cluster uses yet.
+    /// Returns a writable storage without fencing, to create a log on a disk that no cluster uses
+    /// yet. The operator must guarantee that there is no other writer.
     #[must_use]
     pub fn unfenced(&self) -> LunStorage {
         LunStorage::new(self.clone(), Right::Unfenced)
@@ -254,7 +263,7 @@ impl Lun {
         found.is_some()
     }
 
-    /// Refuses a range that is not inside, or not of whole blocks.
+    /// Rejects a range that is out of bounds or not made of whole blocks.
     fn check_range(&self, offset: u64, length: usize) -> io::Result<()> {
         let block = u64::from(self.shared.block_bytes);
         let end = offset.checked_add(length as u64);
@@ -280,8 +289,8 @@ impl Lun {
         })
     }
 
-    /// Fills the buffer with one command for each piece. Only a reader without a right may pass
-    /// over attentions.
+    /// Fills the buffer with one command per piece. Unit attentions are skipped only if `right` is
+    /// `None`.
     fn read_in_pieces(
         &self,
         buffer: &mut [u8],
@@ -292,7 +301,7 @@ impl Lun {
         let mut attentions = if right.is_some() { 1 } else { ATTENTIONS_MAX };
         let (mut done, mut progress_at) = (0, Instant::now());
         while done < buffer.len() {
-            // Threads that read ahead wait here, and then use the size that the last command has left.
+            // Read-ahead threads wait here, and then use the size that the last command determined.
             let mut device = lock(&self.shared.device);
             let step = lock(reads).bytes().min(buffer.len() - done);
             let (cdb, piece) = (command(done..done + step), &mut buffer[done..done + step]);
@@ -337,20 +346,20 @@ impl Lun {
     }
 }
 
-/// For the cluster service.
+/// Methods for the cluster service.
 #[cfg(feature = "cluster")]
 impl Lun {
     pub(crate) fn is_hosted(&self) -> bool {
         self.shared.is_hosted
     }
 
-    /// Sizes its reads so that they do not delay other commands that have this time limit.
+    /// Sizes reads so that they do not delay other commands that have this timeout.
     pub(crate) fn pace_for(&self, bound: Duration) {
         lock(&self.shared.reads).set_bound(bound);
     }
 
-    /// Sends one command that changes nothing, and returns the length of its answer. None if it has
-    /// failed. An attention is an error, which an owner must not pass over.
+    /// Sends one read-only command, and returns the length of its reply, or `None` if it failed. A
+    /// unit attention is an error, because an owner must not skip it.
     pub(crate) fn ask(
         &self,
         cdb: &Cdb,
@@ -364,7 +373,8 @@ impl Lun {
         }
     }
 
-    /// Fetches a long answer as an owner reads blocks, with this command for each piece of it.
+    /// Fetches a long reply in pieces, under the rules for an owner's reads. `command` builds the
+    /// CDB for each piece.
     pub(crate) fn fetch(
         &self,
         answer: &mut [u8],
@@ -378,14 +388,14 @@ impl Lun {
 #[derive(Clone, Debug)]
 pub struct LunReader(Lun);
 
-/// A logical unit in its owner's hand.
+/// A logical unit that its owner can write.
 #[derive(Clone, Debug)]
 pub struct LunStorage {
     lun: Lun,
     right: Right,
-    /// A command went wrong: nothing more is sent.
+    /// Set when a command has failed, after which nothing more is sent.
     ended: Arc<AtomicBool>,
-    /// A hosted disk has answered a write since the last flush, so it has flushed already.
+    /// A hosted disk has acknowledged a write since the last flush, so it has flushed already.
     is_flushed: Arc<AtomicBool>,
 }
 
@@ -396,7 +406,7 @@ enum Right {
 }
 
 impl Right {
-    /// How long a command may take.
+    /// Checks ownership, and limits `timeout` to the proof's remaining time.
     fn bound(&self, bound: Duration) -> io::Result<Duration> {
         let Self::Owned(ownership) = self else {
             return Ok(bound);
@@ -406,7 +416,7 @@ impl Right {
     }
 
     /// Waits for the next clean round, which a slow read on the same session may have delayed.
-    /// False if the proof ends first, or the disk has to be taken again.
+    /// Returns `false` if the proof expires first, or the disk must be taken again.
     fn is_proved_again(&self) -> bool {
         let Self::Owned(ownership) = self else {
             return true;
@@ -444,7 +454,7 @@ impl LunStorage {
         Ok(())
     }
 
-    /// Does it unless something went wrong before, and remembers whether it does now.
+    /// Runs `act` unless an earlier command failed, and disables the storage if `act` fails.
     fn once_whole(&self, act: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         self.check_whole()?;
         act().inspect_err(|_| self.ended.store(true, Ordering::Release))
@@ -477,7 +487,7 @@ impl LunStorage {
             let command = Command::Write { range, access };
             let (name, cdb, began) = (command.name(), command.cdb(), Instant::now());
             if let Err(failure) = send(&mut **device, name, &cdb, Data::Out(piece), bound) {
-                // It is never repeated, but the next claim writes smaller pieces.
+                // A write is never retried, but the next claim writes smaller pieces.
                 if failure.cause == Cause::TimedOut {
                     lock(&shared.writes).timed_out(step);
                 }
@@ -570,7 +580,7 @@ impl Storage for LunReader {
     }
 }
 
-/// Sends one command, and returns how many bytes it has moved.
+/// Sends one command, and returns the number of bytes transferred.
 fn send(
     device: &mut dyn Device,
     name: &str,

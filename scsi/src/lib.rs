@@ -1,19 +1,19 @@
-//! Shared-disk reservations: SCSI-2 RESERVE/RELEASE, SCSI-3 persistent reservations and resets, and
-//! NVMe's equivalents, behind one set of verbs.
+//! Shared-disk reservations behind one set of operations: SCSI-2 RESERVE/RELEASE, SCSI-3 persistent
+//! reservations, resets, and their NVMe equivalents.
 //!
-//! | module | what it is | touches the world |
+//! | module | contents | I/O |
 //! |---|---|---|
-//! | [`wire`] | bytes to values and back: CDBs, sense, parameter lists | no |
-//! | [`reservation`] | keys, types, holders, the verbs and their answers as values | no |
-//! | [`logical_unit`] | a logical unit in memory: the rule book for many nexuses | no |
-//! | [`device`] | seam one: execute a CDB, reset; wrappers that trace, delay, inject faults | by its implementations |
-//! | [`reservations`] | seam two: the verbs of [`reservation`], whatever the disk speaks | by its implementations |
-//! | `emulated` | `emu:FILE`, a [`logical_unit`] kept in a file between processes | yes, feature `emulated` |
-//! | [`disk`] | a disk by its name: identity, paths, who uses it | by feature |
+//! | [`wire`] | encoding and decoding: CDBs, sense data, parameter lists | no |
+//! | [`reservation`] | keys, types, holders, operations and responses, as values | no |
+//! | [`logical_unit`] | an in-memory logical unit: the rules for many nexuses | no |
+//! | [`device`] | first seam: CDBs and resets; trace, delay and fault wrappers | in backends |
+//! | [`reservations`] | second seam: [`reservation`] operations on any protocol | in backends |
+//! | `emulated` | `emu:FILE`, a [`logical_unit`] shared through a file | feature `emulated` |
+//! | [`disk`] | a disk opened by name: identity, paths and users | by feature |
 //! | `iscsi` | the iSCSI protocol as values; initiator and target | by feature |
-//! | `tcp` | faster retransmission on the sockets of disks | yes, by feature |
+//! | `tcp` | faster retransmission on disk sockets | by feature |
 //!
-//! Without features the crate is pure: values in, values out.
+//! Without features, the crate is pure and performs no I/O.
 
 pub mod device;
 pub mod disk;

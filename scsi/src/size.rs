@@ -1,8 +1,9 @@
-//! Sizes as people type them: `64M`, `64MiB`, `64MB`, `67108864`.
+//! Parses human-readable sizes: `64M`, `64MiB`, `64MB`, `67108864`.
 //!
-//! A unit is a power of 1024 however it is spelled: what is sized here are disks and files of whole blocks.
+//! Units are always powers of 1024, because the sizes are those of disks and files made of whole
+//! blocks.
 
-/// The bytes that this text means; `None` when it is no size, or more than 64 bits hold.
+/// Parses a size into bytes. Returns `None` if the text is invalid or the size overflows 64 bits.
 #[must_use]
 pub fn parse(text: &str) -> Option<u64> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();

@@ -16,7 +16,8 @@ use std::os::fd::{AsFd, AsRawFd};
 /// From linux/tcp.h.
 const TCP_RTO_MIN_US: libc::c_int = 45;
 
-/// The kernel wants at least two ticks, which are 20 ms at its slowest rate.
+/// Minimum retransmission timeout. The kernel requires at least two ticks, or 20 ms at its slowest
+/// tick rate.
 const RESEND_AFTER_US: libc::c_int = 20_000;
 
 /// Makes this end resend a lost segment 20 ms after its acknowledgement was due. Returns false,

@@ -1,4 +1,4 @@
-//! The emulated disk: what stays between processes, what a kill leaves, what is refused.
+//! Tests the emulated disk: persistence across processes, crash safety, and invalid input.
 #![cfg(feature = "emulated")]
 #![expect(
     clippy::disallowed_methods,
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 const BOUND: Duration = Duration::from_secs(20);
 
-/// A path for a unit of this test alone, where nothing is.
+/// Returns a per-test path at which no file exists.
 fn fresh(test: &str) -> PathBuf {
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("emulated-{test}"));
     if path.exists() {
@@ -202,7 +202,7 @@ fn a_file_that_is_something_else_is_refused_and_left_as_it_is() {
     assert_eq!(fs::read(&path).unwrap(), b"dear diary");
 }
 
-/// The header, the slots and the blocks, as the format has them.
+/// The byte offsets of the two state slots in the file.
 const SLOTS: [u64; 2] = [4096, 4096 + 272 * 1024];
 
 #[test]
@@ -221,7 +221,7 @@ fn a_torn_state_leaves_the_one_before_and_two_torn_ones_are_damage() {
     // The third change went to slot 1.
     file.write_all_at(&[0xff; 8], SLOTS[1] + 40).unwrap();
     assert_eq!(key(&mut a).unwrap(), 2);
-    // It goes on from there, over the torn one.
+    // The next change builds on the older state and overwrites the torn slot.
     assert_eq!(pr_out(&mut a, PrOutAction::Register, 0, 2, 4), Status::GOOD);
     assert_eq!(key(&mut a).unwrap(), 4);
     for slot in SLOTS {
@@ -269,7 +269,8 @@ fn while_another_process_holds_the_lock_a_command_is_not_sent() {
     );
 }
 
-/// What the child of the kill test does for ever: register key n, write n everywhere, next.
+/// Environment variable with the disk's path for the kill test's child, which registers increasing
+/// keys forever.
 const CHILD: &str = "SCSI_TEST_EMULATED_CHILD";
 
 #[test]
@@ -306,7 +307,7 @@ fn a_kill_at_any_point_leaves_a_state_that_was() {
             .stdout(std::process::Stdio::null())
             .spawn()
             .unwrap();
-        // Let it start its work (this waits for progress, not for time), then kill it wherever it is.
+        // Wait until the child has made progress, then kill it at an arbitrary point.
         loop {
             let unit = open(&path, "b").look(BOUND).unwrap();
             let state = unit.persistent_state();
@@ -326,7 +327,7 @@ fn a_kill_at_any_point_leaves_a_state_that_was() {
         let state = open(&path, "b").look(BOUND).unwrap().persistent_state();
         let key = state.registrations[0].key.get();
         assert!(key > seen, "an older state came back");
-        // Each change counted the generation once: key and generation are of the same state.
+        // Each change increments both, so equality shows that they come from the same state.
         assert_eq!(u64::from(state.generation), key);
         seen = key;
     }

@@ -24,7 +24,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 const NAME: &str = "iqn.2026-01.test:disk";
-/// Long enough that only something that hangs meets it.
+/// A timeout that only a hang can reach.
 const BOUND: Duration = Duration::from_secs(20);
 const TUR: [u8; 6] = [0; 6];
 const RESERVE6: [u8; 6] = [0x16, 0, 0, 0, 0, 0];
@@ -90,7 +90,7 @@ impl Target {
         }
     }
 
-    /// A session, its power-on attention taken.
+    /// Opens a session and consumes its power-on unit attention.
     fn connect(&self, options: Options) -> IscsiDevice {
         let mut device = IscsiDevice::connect(options, BOUND).unwrap();
         assert_eq!(run(&mut device, &TUR), Ok("29/01".to_owned()));
@@ -106,7 +106,7 @@ impl Drop for Target {
     }
 }
 
-/// A command without data, its answer in a word.
+/// Runs a command without data, and returns its status or sense code.
 fn run(device: &mut IscsiDevice, cdb: &[u8]) -> Result<String, DeviceError> {
     run_within(device, cdb, BOUND)
 }
@@ -206,12 +206,12 @@ fn the_same_port_takes_over_and_the_one_that_was_replaced_learns_it() {
     assert_eq!(run(&mut old, &RESERVE6), Ok("GOOD".to_owned()));
     let mut new = IscsiDevice::connect(options, BOUND).unwrap();
     assert_eq!(run(&mut new, &TUR), Ok("29/07".to_owned()));
-    // Its session is gone: what becomes of the command is not known.
+    // The old session is lost, so the command's outcome is unknown.
     assert!(matches!(
         run(&mut old, &TUR),
         Err(DeviceError::Transport(_))
     ));
-    // One login a command, and it is reported, once by this end and once by the target.
+    // The next command logs in again. Initiator and target each report the loss once.
     assert_eq!(run(&mut old, &TUR), Ok("29/07".to_owned()));
     assert_eq!(run(&mut old, &TUR), Ok("29/07".to_owned()));
     assert_eq!(run(&mut old, &TUR), Ok("GOOD".to_owned()));
@@ -227,7 +227,7 @@ fn a_lost_session_is_reported_before_the_next_command_is_sent() {
         Err(DeviceError::Transport(_))
     ));
     let mut other = target.connect(target.options());
-    // The RESERVE is not performed: the caller is told first.
+    // The RESERVE is not performed, because the loss is reported first.
     let attention = device
         .execute(&Cdb::new(&RESERVE6).unwrap(), Data::None, BOUND)
         .unwrap()
@@ -297,7 +297,7 @@ fn a_target_that_answers_nothing_is_given_up_and_logged_in_to_again() {
     let target = Target::start("after 1 on TUR: timeout-without-effect", "");
     let mut device = target.connect(target.options());
     let bound = Duration::from_millis(20);
-    // Its aborts are answered, so the session lasts however many commands are not.
+    // The target responds to the aborts, so the session survives any number of timeouts.
     for _ in 0..20 {
         assert_eq!(
             run_within(&mut device, &TUR, bound),
@@ -312,7 +312,7 @@ fn a_session_that_nobody_uses_outlives_the_patience_of_a_strict_target() {
     let target = Target::with_quirks("", "", &[Quirk::EndsSilent]);
     let mut device = target.connect(target.options());
     assert_eq!(run(&mut device, &RESERVE6), Ok("GOOD".to_owned()));
-    // It ends what it has not heard from for 5 s.
+    // The target drops a session after 5 s without traffic.
     std::thread::sleep(Duration::from_secs(7));
     assert_eq!(run(&mut device, &TUR), Ok("GOOD".to_owned()));
     let mut other = target.connect(target.options());
@@ -326,7 +326,7 @@ fn handles_of_one_session_take_turns() {
     let mut slow = device.clone();
     let mut hasty = device;
     let waits = std::thread::spawn(move || run(&mut slow, &RESERVE6));
-    // Until the other one has begun, the session is free.
+    // The session is free until the other thread starts its command.
     let busy = loop {
         match run_within(&mut hasty, &TUR, Duration::from_millis(1500)) {
             Ok(_) => std::thread::sleep(Duration::from_millis(1)),
@@ -370,7 +370,7 @@ fn both_ends_prove_who_they_are() {
         assert!(matches!(refused, ConnectError::Login(_)), "{refused:?}");
         assert!(refused.to_string().contains(word), "{refused}");
     }
-    // An initiator that wants a proof does not go without.
+    // An initiator that requires mutual CHAP rejects a target without it.
     let open = Target::start("", "");
     let keyring = Keyring::parse(SECRETS).unwrap();
     let options = Options {
@@ -393,7 +393,7 @@ fn a_refused_port_and_a_silent_one_are_told_apart() {
         },
         ..target.options()
     };
-    // It listens, and never says a word.
+    // The port is listening, but never responds.
     let silent = IscsiDevice::connect(options.clone(), Duration::from_millis(100));
     assert_eq!(silent.unwrap_err(), ConnectError::TimedOut);
     drop(free);
@@ -411,7 +411,7 @@ fn a_thousand_connections_disturb_no_session() {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, target.port));
     let mut idle = Vec::new();
     for round in 0..10 {
-        // At most a hundred descriptors at a time of our own.
+        // Keep at most 100 client descriptors open at a time.
         idle.clear();
         for _ in 0..100 {
             idle.push(std::net::TcpStream::connect(address).unwrap());

@@ -1,5 +1,5 @@
-//! Two independent writings of the same formats held to each other: what the emulated unit answers, the
-//! parsers of `wire` read as what the unit is.
+//! Cross-checks two independent implementations of the same formats: the `wire` parsers must
+//! correctly decode the emulated unit's responses.
 #![expect(
     clippy::unwrap_used,
     reason = "helpers of a test: what does not parse fails it"
@@ -164,7 +164,7 @@ fn what_it_supports() {
         .iter()
         .filter(|command| command.opcode == opcode::PERSISTENT_RESERVE_OUT)
         .map(|command| command.service_action);
-    // All but REPLACE LOST RESERVATION, which the unit says it does not have (RLR_C=0).
+    // All except REPLACE LOST RESERVATION, which the unit reports as unsupported (RLR_C=0).
     assert_eq!(
         actions.collect::<Vec<_>>(),
         (0..=7).map(Some).collect::<Vec<_>>()

@@ -1,7 +1,7 @@
-//! SG_IO and SG_SCSI_RESET with nothing around them: what a C program would write.
+//! Bare SG_IO and SG_SCSI_RESET calls, as a C program would make them.
 //!
-//! Twice of use in a guest: as the ruler beside which `scsi::linux` is measured, and as the way to the kernel's
-//! target for the comparison with the unit in memory, where our own way in shall not be part of what is compared.
+//! Guests use them as the baseline for benchmarking `scsi::linux`, and to compare the kernel's
+//! target with the in-memory unit without involving our own device code.
 #![expect(unsafe_code, reason = "two ioctls")]
 
 use std::fs::File;
@@ -50,18 +50,18 @@ const TIMEOUT_MS: u32 = 20_000;
 pub struct Ended {
     /// The SAM status.
     pub status: u8,
-    /// The sense bytes that came.
+    /// The returned sense data.
     pub sense: Vec<u8>,
-    /// How many bytes of the data phase moved.
+    /// Number of data bytes transferred.
     pub moved: usize,
-    /// The host adapter's own status: not 0 when no status came.
+    /// The host adapter's status, which is nonzero if no SAM status arrived.
     pub host_status: u16,
 }
 
 /// The data phase.
 #[derive(Debug)]
 pub enum Data<'a> {
-    /// None.
+    /// No data transfer.
     None,
     /// From the device.
     In(&'a mut [u8]),
@@ -72,7 +72,7 @@ pub enum Data<'a> {
 /// Sends one command.
 ///
 /// # Errors
-/// When the kernel does not take it.
+/// Fails if the kernel rejects the ioctl.
 pub fn execute(device: &File, cdb: &[u8], data: Data<'_>) -> io::Result<Ended> {
     let (direction, pointer, length) = match data {
         Data::None => (NO_DATA, std::ptr::null_mut(), 0),
@@ -105,8 +105,9 @@ pub fn execute(device: &File, cdb: &[u8], data: Data<'_>) -> io::Result<Ended> {
         duration: 0,
         info: 0,
     };
-    // SAFETY: the header is the kernel's struct; its pointers lead to buffers of the lengths beside them, which
-    // outlive the call, and the kernel keeps none of them: SG_IO returns when the command has ended.
+    // SAFETY: `Header` matches the kernel's struct. Its pointers refer to buffers of the stated
+    // lengths, which outlive the call. The kernel retains none of them, because SG_IO returns after
+    // the command completes.
     let done = unsafe { libc::ioctl(device.as_raw_fd(), SG_IO as _, &raw mut header) };
     if done < 0 {
         return Err(io::Error::last_os_error());
@@ -120,10 +121,10 @@ pub fn execute(device: &File, cdb: &[u8], data: Data<'_>) -> io::Result<Ended> {
     })
 }
 
-/// Resets the logical unit, and goes no further.
+/// Resets the logical unit without escalation.
 ///
 /// # Errors
-/// When the kernel or the device does not.
+/// Fails if the kernel or the device does not perform the reset.
 pub fn reset_unit(device: &File) -> io::Result<()> {
     let mut scope = SG_SCSI_RESET_DEVICE | SG_SCSI_RESET_NO_ESCALATE;
     // SAFETY: the argument is an int that outlives the call.

@@ -1,7 +1,7 @@
-//! End to end: real processes, real targets, the kernel SCSI lab.
+//! End-to-end tests with real processes, real targets and the kernel SCSI lab.
 //!
-//! The lab (`src/lab`) boots guests and plays the cases of `lab/cases` in them; the agent (`src/agent`) is what
-//! it talks to inside a guest. What both must agree on is here.
+//! The lab (`src/lab`) boots guests and runs the cases of `lab/cases` in them, through the agent
+//! (`src/agent`) inside each guest. This library holds the code that they share.
 
 pub mod bare_ioctl;
 pub mod protocol;

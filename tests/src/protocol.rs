@@ -1,165 +1,167 @@
-//! The words between the lab and the agent inside a guest: one JSON document a line, each request answered once,
-//! in order.
+//! The protocol between the lab and a guest's agent: one JSON document per line, and one reply per
+//! request, in order.
 //!
-//! Why not a shell on a console: a shell costs a fork and a dynamic load for each word of a test, which under
-//! emulation is a thousand times the SCSI command that the test is about.
+//! A shell on the console would need a fork and a dynamic load for every test step. Under
+//! emulation, that costs a thousand times as much as the SCSI command under test.
 
 use serde::{Deserialize, Serialize};
 
 /// The name of the virtio-serial port that carries the lines.
 pub const PORT_NAME: &str = "lab";
 
-/// How much of a process's output is kept. Anything longer is cut, and the answer says so.
+/// Maximum number of bytes kept from each of a process's output streams. The rest is discarded.
 pub const OUTPUT_BYTES_MAX: usize = 1 << 20;
 
-/// The longest line that either side reads: two outputs, each byte six characters at worst (`\u0000`), and room.
+/// Maximum line length: two outputs at up to six characters per byte (`\u0000`), plus overhead.
 pub const LINE_BYTES_MAX: usize = 2 * 6 * OUTPUT_BYTES_MAX + 4096;
 
-/// What the lab asks for.
+/// A request from the lab to the agent.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "snake_case")]
 pub enum Request {
-    /// Are you there?
+    /// Check that the agent is running.
     Ping,
     /// Load a kernel module from a file of the image.
     LoadModule {
-        /// The file.
+        /// The module's path.
         path: String,
         /// Parameters, as `insmod` takes them.
         parameters: String,
     },
-    /// Run a program to its end.
+    /// Run a program to completion.
     Run {
         /// The program and its arguments.
         argv: Vec<String>,
-        /// What it reads.
+        /// The program's standard input.
         stdin: String,
-        /// Killed when it has not ended by then; given up when not even that ends it.
+        /// Timeout in milliseconds. The program is then killed, and abandoned if it still does not
+        /// exit.
         bound_ms: u64,
     },
-    /// Start a program and go on.
+    /// Start a program in the background.
     Start {
-        /// How later requests name it.
+        /// The name by which later requests refer to the program.
         name: String,
         /// The program and its arguments.
         argv: Vec<String>,
     },
-    /// Send a signal to a started program (to it alone, not to its children).
+    /// Send a signal to a started program, but not to its children.
     Signal {
-        /// The program.
+        /// The name given in `Start`.
         name: String,
         /// The signal's name without SIG.
         signal: String,
     },
-    /// Wait for a started program to end.
+    /// Wait for a started program to exit.
     Wait {
-        /// The program.
+        /// The name given in `Start`.
         name: String,
-        /// How long.
+        /// Timeout in milliseconds.
         bound_ms: u64,
     },
-    /// Wait for a line of JSON on a started program's stdout that has all these fields. Each line is looked at
-    /// once: the next wait goes on behind the line that this one found.
+    /// Wait for a JSON line with all these fields on a started program's stdout. Each line is
+    /// examined once: the next wait resumes after the matched line.
     Event {
-        /// The program.
+        /// The name given in `Start`.
         name: String,
-        /// Field (a dotted path) and value, as text.
+        /// The expected fields, as (dotted path, value as text).
         fields: Vec<(String, String)>,
-        /// How long.
+        /// Timeout in milliseconds.
         bound_ms: u64,
     },
-    /// What a started program has printed so far.
+    /// Return a started program's output so far.
     Output {
-        /// The program.
+        /// The name given in `Start`.
         name: String,
     },
-    /// Read a block device past the page cache, or a file.
+    /// Read from a file, or from a block device with direct I/O.
     Read {
-        /// The node.
+        /// The path of the device or file.
         path: String,
-        /// Where, in bytes.
+        /// The offset in bytes.
         offset: u64,
-        /// How much, in bytes; at most [`IO_BYTES_MAX`].
+        /// Number of bytes; at most [`IO_BYTES_MAX`].
         length: u32,
     },
-    /// Write to a block device past the page cache, or to a file.
+    /// Write to a file, or to a block device with direct I/O.
     Write {
-        /// The node.
+        /// The path of the device or file.
         path: String,
-        /// Where, in bytes.
+        /// The offset in bytes.
         offset: u64,
-        /// This byte, ...
+        /// The fill byte.
         byte: u8,
-        /// ... this many times; at most [`IO_BYTES_MAX`].
+        /// Number of bytes; at most [`IO_BYTES_MAX`].
         length: u32,
     },
-    /// Write a text to a file, made if it is not there.
+    /// Write text to a file, creating it if necessary.
     Put {
-        /// The file.
+        /// The file's path.
         path: String,
-        /// Its content.
+        /// The file's contents.
         text: String,
     },
 }
 
-/// The most that one read or write moves.
+/// Maximum number of bytes in one read or write.
 pub const IO_BYTES_MAX: u32 = 1 << 16;
 
-/// What the agent answers.
+/// A reply from the agent.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "answer", rename_all = "snake_case")]
 pub enum Answer {
-    /// Done, and there is nothing more to say.
+    /// The request succeeded, with no data to return.
     Done,
-    /// A program ended, or was given up.
+    /// A program exited or was abandoned.
     Ended(Ended),
     /// The line that matched.
     Event {
         /// The whole line.
         line: String,
     },
-    /// No such line came in time; or the program ended without it.
+    /// No matching line appeared before the timeout or the program's exit.
     NoEvent {
         /// Everything printed so far, stdout and stderr.
         printed: String,
     },
-    /// Still running at the bound.
+    /// The program was still running at the timeout.
     Running,
     /// Bytes that were read, run-length coded: byte and count.
     Bytes {
         /// The runs, in order.
         runs: Vec<(u8, u32)>,
     },
-    /// The kernel refused.
+    /// A system call failed.
     Errno {
         /// The error's name, such as `EBADE`.
         name: String,
-        /// What was tried.
+        /// The operation that failed.
         what: String,
     },
-    /// The request made no sense to the agent.
+    /// The request was invalid.
     Misunderstood {
-        /// Why.
+        /// A description of the problem.
         why: String,
     },
 }
 
-/// How a program ended.
+/// A program's exit status and output.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Ended {
-    /// The exit status: 128+n after signal n, as a shell has it; none when the bound ended the wait.
+    /// The exit status (128+n after signal n, as in a shell), or `None` after a timeout.
     pub status: Option<i32>,
-    /// Was it still there after SIGKILL (it sits in the kernel)?
+    /// Whether the process survived SIGKILL because it is stuck in the kernel.
     pub stuck: bool,
-    /// What it printed.
+    /// The standard output.
     pub stdout: String,
-    /// What it complained of.
+    /// The standard error output.
     pub stderr: String,
-    /// How long it ran.
+    /// The running time in microseconds.
     pub micros: u64,
 }
 
-/// The value at a dotted path of a document, as text: strings without their quotes, all else as JSON writes it.
+/// The value at a dotted path of a document, as text: strings without their quotes, all else as
+/// JSON writes it.
 #[must_use]
 pub fn at_path(document: &serde_json::Value, path: &str) -> Option<String> {
     let mut value = document;
@@ -176,7 +178,7 @@ pub fn at_path(document: &serde_json::Value, path: &str) -> Option<String> {
     )
 }
 
-/// Folds bytes into runs.
+/// Run-length encodes bytes.
 #[must_use]
 pub fn runs_of(bytes: &[u8]) -> Vec<(u8, u32)> {
     let mut runs: Vec<(u8, u32)> = Vec::new();

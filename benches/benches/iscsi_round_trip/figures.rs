@@ -1,9 +1,9 @@
-//! Medians and ratios of what was measured.
+//! Medians and ratios of the measurements.
 
 use crate::initiators::Command;
 use serde_json::{Value, json};
 
-/// Who talked to whom, with which command.
+/// An initiator, a target and the command that is measured between them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Pair {
     pub(crate) command: Command,
@@ -11,7 +11,7 @@ pub(crate) struct Pair {
     pub(crate) target: &'static str,
 }
 
-/// One batch of one pair.
+/// The latencies of one batch of commands for one pair.
 #[derive(Debug)]
 pub(crate) struct Batch {
     pair: Pair,
@@ -31,7 +31,7 @@ impl Batch {
     }
 }
 
-/// All batches of a pair.
+/// The latencies of a pair over all its batches.
 #[derive(Debug)]
 pub(crate) struct Summary {
     pub(crate) pair: Pair,
@@ -51,7 +51,7 @@ impl Summary {
     }
 }
 
-/// Medians over the rounds of each pair.
+/// Returns each pair's medians over all rounds.
 pub(crate) fn summaries(batches: &[Batch]) -> Vec<Summary> {
     pairs(batches)
         .into_iter()
@@ -63,7 +63,7 @@ pub(crate) fn summaries(batches: &[Batch]) -> Vec<Summary> {
         .collect()
 }
 
-/// One side beside the other.
+/// The ratio of our latency to that of another implementation.
 #[derive(Debug)]
 pub(crate) struct Ratio {
     pub(crate) what: String,
@@ -78,8 +78,8 @@ impl Ratio {
     }
 }
 
-/// Our initiator beside each other one over the same target, our target beside each other one under the same initiator;
-/// each round's ratio, for the rounds are what was interleaved.
+/// Compares our initiator with the others on the same target, and our target with the others under
+/// the same initiator. Ratios are computed per round, because the rounds are interleaved.
 pub(crate) fn ratios(batches: &[Batch]) -> Vec<Ratio> {
     let all = pairs(batches);
     let mut ratios = Vec::new();

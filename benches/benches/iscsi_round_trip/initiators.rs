@@ -1,4 +1,4 @@
-//! Who sends the commands: our initiator in this process, libiscsi in a small program of its own.
+//! The initiators under test: ours runs in this process, and libiscsi in a small helper program.
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use scsi::device::{Data, Device};
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 const BOUND: Duration = Duration::from_secs(10);
 const NAME: &str = "iqn.2026-01.bench:initiator";
-/// Commands before the first that is measured; they also meet the attentions of a new nexus.
+/// Number of unmeasured commands at the start. They also clear a new nexus's unit attentions.
 const WARM_UP: usize = 200;
 
 const TEST_UNIT_READY: [u8; 6] = [0; 6];
@@ -20,7 +20,7 @@ const TEST_UNIT_READY: [u8; 6] = [0; 6];
 const READ_4K: [u8; 10] = [0x28, 0, 0, 0, 0, 0, 0, 0, 8, 0];
 const READ_BYTES: usize = 4096;
 
-/// What is measured.
+/// The SCSI command to measure.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Command {
     TestUnitReady,
@@ -42,11 +42,11 @@ impl Command {
 #[derive(Debug)]
 pub(crate) enum Initiator {
     Ours,
-    /// The program that was built.
+    /// libiscsi, with the path of the compiled helper program.
     Libiscsi(PathBuf),
 }
 
-/// Builds the program around libiscsi.
+/// Compiles the helper program that uses libiscsi.
 pub(crate) fn libiscsi(work: &Path) -> Result<Initiator> {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("benches/iscsi_round_trip/libiscsi.c");
     let program = work.join("libiscsi");
@@ -72,7 +72,7 @@ impl Initiator {
         }
     }
 
-    /// One batch in a session of its own: how long each command took, in nanoseconds.
+    /// Runs one batch in a new session and returns each command's latency in nanoseconds.
     pub(crate) fn run(&self, url: &str, command: Command, count: usize) -> Result<Vec<u64>> {
         match self {
             Self::Ours => ours(url, command, count),

@@ -1,14 +1,16 @@
-//! One command after the other over loopback: our initiator and libiscsi, our target and Debian's tgt.
+//! Benchmarks sequential commands over loopback. Compares our initiator with libiscsi, and our
+//! target with Debian's tgt.
 //!
 //! ```text
 //!   our initiator ──► our target          libiscsi ──► our target
 //!   our initiator ──► tgt                 libiscsi ──► tgt
 //! ```
 //!
-//! TEST UNIT READY and a READ (10) of 4 KiB, in rounds that take turns: what one pair meets of the machine, the
-//! others meet too, so the ratios can be believed also where the figures cannot. Every batch has a session of
-//! its own, a warm-up, and neither digests nor anything else on the connection. Prints medians and ratios;
-//! writes `target/iscsi-round-trip.json`. Where tgtd or libiscsi is missing it says so and measures the rest.
+//! Measures TEST UNIT READY and a READ (10) of 4 KiB. The rounds are interleaved, so noise on the
+//! machine affects all pairs alike and the ratios are reliable even if the absolute figures are
+//! not. Every batch has its own session and a warm-up, and the connection carries neither digests
+//! nor anything else. Prints medians and ratios, and writes `target/iscsi-round-trip.json`. If tgtd
+//! or libiscsi is missing, the benchmark reports that and measures the rest.
 //!
 //! `cargo bench -p benches --bench iscsi_round_trip -- [ROUNDS [COMMANDS]]`
 
@@ -25,11 +27,11 @@ use serde_json::json;
 use std::path::{Path, PathBuf};
 use targets::Target;
 
-/// Rounds, and commands of each batch in a round, where nothing else is asked for.
+/// Default number of rounds, and of commands per batch.
 const ROUNDS: usize = 5;
 const COMMANDS: usize = 10_000;
 
-/// What the project has set itself.
+/// The project's goals for the latency ratio and for resident memory.
 const RATIO_MAX: f64 = 1.05;
 const RESIDENT_KIB_MAX: u64 = 15_000;
 
@@ -66,14 +68,14 @@ fn or_say<T>(found: Result<T>) -> Option<T> {
         .ok()
 }
 
-/// `target/release`, where this bench itself was built.
+/// Returns `target/release`, the directory in which this benchmark was built.
 fn build_folder() -> Result<PathBuf> {
     let own = std::env::current_exe()?;
     let folder = own.ancestors().nth(2).context("a bench is in deps/")?;
     Ok(folder.to_owned())
 }
 
-/// Every pair in every round; who is first in one round is last in the next.
+/// Measures every pair in every round. The first pair of one round runs last in the next.
 fn measure(
     initiators: &[Initiator],
     targets: &[Target],

@@ -1,4 +1,5 @@
-//! Who answers: `qctl target serve` as it ships, and Debian's tgt with its default backing store.
+//! The targets under test: `qctl target serve` as shipped, and Debian's tgt with its default
+//! backing store.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
@@ -12,7 +13,7 @@ use std::time::{Duration, Instant};
 const DISK_BYTES: usize = 64 << 20;
 const START_BOUND: Duration = Duration::from_secs(20);
 
-/// A target that runs until this is dropped.
+/// A target process, killed on drop.
 #[derive(Debug)]
 pub(crate) struct Target {
     pub(crate) name: &'static str,
@@ -21,7 +22,7 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// How much memory it has, in KiB.
+    /// Returns the target's resident memory in KiB.
     pub(crate) fn resident_kib(&self) -> Result<u64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id()))?;
         let line = status
@@ -39,7 +40,7 @@ impl Drop for Target {
     }
 }
 
-/// A disk whose blocks are all there: reading a hole is another thing than reading a block.
+/// Creates a fully allocated disk image, because reading a hole differs from reading a block.
 fn disk(work: &Path, name: &str) -> Result<PathBuf> {
     let path = work.join(name);
     let mut file = File::create(&path)?;
@@ -51,7 +52,7 @@ fn disk(work: &Path, name: &str) -> Result<PathBuf> {
     Ok(path)
 }
 
-/// Our target: the release build of the program, built now.
+/// Builds `qctl` in release mode and starts our target.
 pub(crate) fn ours(folder: &Path, work: &Path) -> Result<Target> {
     let built = Command::new(env!("CARGO"))
         .args(["build", "--quiet", "--release", "--package", "qctl"])
@@ -81,7 +82,7 @@ pub(crate) fn ours(folder: &Path, work: &Path) -> Result<Target> {
     })
 }
 
-/// Debian's target, on a port that was free a moment ago.
+/// Starts Debian's tgt on a port that was free a moment ago.
 pub(crate) fn tgt(work: &Path) -> Result<Target> {
     const TARGET: &str = "iqn.2026-01.bench:tgt";
     let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();

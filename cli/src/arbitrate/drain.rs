@@ -1,11 +1,11 @@
-//! Nothing that this host has written to the disk before is under way when it begins to contend for it.
+//! Ensures that no earlier write from this host is pending when it starts to contend for the disk.
 //!
-//! A node that was deposed may still have pages of its former term in memory. While it is not registered the
-//! disk keeps them off. Once it contends, and so is registered, they would go through, into another owner's
-//! data. So every block node of the disk is synchronised first: each page is then on the disk, or the
-//! disk has refused it and the kernel has dropped it.
+//! A deposed node may still have dirty pages from its previous term. The disk rejects them while
+//! the node is not registered. Once the node registers to contend, they could overwrite another
+//! owner's data. Every block device node of the disk is therefore synchronised first, so each page
+//! is either on the disk, or was rejected and dropped by the kernel.
 //!
-//! What is written after this is not looked at here: nothing uses the disk (the guard before saw to that).
+//! Later writes are not considered, because an earlier guard has checked that the disk is unused.
 
 use crate::exit::{Exit, Failure};
 
@@ -17,10 +17,10 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-/// Synchronises the block nodes of the disk, within the bound. What a person should know of it.
+/// Synchronises the disk's block device nodes, each within `timeout`. Returns notes for the user.
 ///
 /// # Errors
-/// When the kernel does not come back: then something is under way still.
+/// Fails if a sync does not return in time, which means that writes are still in flight.
 pub(super) fn drain(disk: &Disk, bound: Duration) -> Result<Vec<String>, Failure> {
     let mut nodes = Vec::new();
     for path in &disk.paths {
@@ -40,7 +40,7 @@ pub(super) fn drain(disk: &Disk, bound: Duration) -> Result<Vec<String>, Failure
     Ok(remarks)
 }
 
-/// The kernel may hang in it, so a thread of its own does it, and is left behind then.
+/// Synchronises `node` on a separate thread, which is abandoned if it hangs in the kernel.
 fn within(node: &str, bound: Duration) -> Result<io::Result<()>, Failure> {
     let (done_in, done) = channel();
     let name = node.to_owned();

@@ -1,4 +1,4 @@
-//! How an arbitration ends: which code, which message, and what to do next.
+//! Maps the outcome of an arbitration to an exit code, a message and advice.
 
 use super::telling::refusal;
 use crate::exit::{Exit, Failure, Outcome};
@@ -7,36 +7,36 @@ use quorum::keeper::UNPROVED;
 use quorum_core::arbitration::{Refused, Stopped};
 use scsi::reservation::Reservation;
 
-/// Everything that decides the ending.
+/// The facts that determine the exit code.
 pub(super) struct Ending<'a> {
     /// The disk, as the user named it.
     pub(super) disk: &'a str,
-    /// Why the machine stands still; none when the arbiter itself broke.
+    /// Why the state machine stopped, or `None` if the arbiter itself failed.
     pub(super) stopped: Option<&'a Stopped>,
-    /// It was the owner, or held the disk, at some time.
+    /// Whether this node ever owned or held the disk.
     pub(super) held: bool,
-    /// There was a command to run.
+    /// Whether there was a command to run.
     pub(super) had_command: bool,
-    /// The command's status, if it ran to an end.
+    /// The command's exit status, if it has exited.
     pub(super) status: Option<u8>,
-    /// `--wait=DURATION` ran out.
+    /// Whether `--wait=DURATION` expired.
     pub(super) waited_out: bool,
-    /// Who held the disk then, where the disk tells.
+    /// The holder when the wait expired, if the disk reports one.
     pub(super) holder: Option<&'a Reservation>,
-    /// What had kept it from the disk since it was seen last.
+    /// The error that has kept this node from the disk since it last saw the disk's state.
     pub(super) trouble: Option<&'a str>,
-    /// It was asked to stop twice, and left before the disk had answered.
+    /// Whether a second stop request made the process exit before the disk responded.
     pub(super) left: bool,
-    /// The watchdog that was asked for could not be had.
+    /// Why the requested watchdog could not be used.
     pub(super) watchdog: Option<&'a str>,
-    /// The quorum log or the file system could not be used.
+    /// Why the quorum log or the file system could not be used.
     pub(super) log: Option<Failure>,
-    /// Why the command could not be started.
+    /// The `errno` with which the command failed to start.
     pub(super) not_started: Option<i32>,
 }
 
 impl Ending<'_> {
-    /// The code, or the failure with its message.
+    /// Returns the exit code, or the failure with its message.
     pub(super) fn verdict(mut self) -> Result<Exit, Failure> {
         let log = self.log.take();
         let Some(stopped) = self.stopped else {
@@ -98,7 +98,7 @@ impl Ending<'_> {
         }
         match self.status {
             Some(status) => Ok(Exit::Command(status)),
-            // It held the disk, and was asked to stop before it owned it.
+            // The node held the disk, but was asked to stop before it became the owner.
             None if confirmed && self.had_command => Err(never_ran()),
             None if confirmed => Ok(Exit::Done),
             None => Err(Failure::new(
@@ -321,7 +321,7 @@ mod tests {
         assert_eq!(with(&Stopped::Released { confirmed: true }, Some(143)), 143);
         assert_eq!(with(&Stopped::Deposed { holder: None }, Some(143)), 106);
         assert_eq!(with(&Stopped::Withdrawn, None), 24);
-        // It held the disk, and never came to own it.
+        // The node held the disk but never became the owner.
         assert_eq!(with(&Stopped::Released { confirmed: true }, None), 24);
     }
 }

@@ -1,6 +1,7 @@
-//! Every event of an arbitration, each in one place: its name, its fields in JSON, and its line in a timeline.
+//! Defines each arbitration event in one place: its name, its JSON fields and its timeline line.
 //!
-//! The fields are the contract (`qctl schema arbitrate`): keys and world-wide names are strings, spans end in `_ms`.
+//! The fields are a stable interface (`qctl schema arbitrate`). Keys and world-wide names are
+//! strings, and the names of durations end in `_ms`.
 
 use super::phrases::{barrier, by, found, lost, one, span, stalled, started, stopped, with};
 use super::record::{Holder, Registration};
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 const PLAIN: Style = Style::new();
 
-/// A line of a timeline: a label, its style, and a sentence.
+/// A line of a timeline: a label, its style, and a message.
 pub(super) type Line = (&'static str, Style, String);
 
 #[expect(clippy::unnecessary_wraps, reason = "an event may have no line")]
@@ -18,13 +19,13 @@ fn line(label: &'static str, style: Style, sentence: impl Into<String>) -> Optio
     Some((label, style, sentence.into()))
 }
 
-/// `NAME { FIELDS } => LINE`, and the line may speak of the fields.
+/// Defines events as `NAME { FIELDS } => LINE`, where `LINE` can use the fields.
 macro_rules! events {
     ($(
         $(#[$about:meta])+
         $name:ident $({ $( $(#[$what:meta])+ $field:ident: $kind:ty, )+ })? => $line:expr;
     )+) => {
-        /// What happened.
+        /// An arbitration event.
         #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
         #[serde(tag = "event", rename_all = "kebab-case")]
         pub(crate) enum What {
@@ -32,11 +33,11 @@ macro_rules! events {
         }
 
         impl What {
-            /// Its line in a timeline; none for what only programs want to know.
+            /// Returns the event's timeline line, or `None` if the event is only for programs.
             pub(super) fn line(&self) -> Option<Line> {
                 match self {
                     $( Self::$name $({ $( $field, )+ })? => {
-                        // Not every field is spoken of.
+                        // A line does not have to use every field.
                         $( let _ = ($( $field, )+); )?
                         $line
                     } )+
@@ -47,27 +48,27 @@ macro_rules! events {
 }
 
 events! {
-    /// The arbiter starts.
+    /// The arbiter started.
     Started {
         /// The disk, as the user named it.
         disk: String,
-        /// Its world-wide name.
+        /// The disk's world-wide name.
         wwid: String,
         /// `pr` or `scsi2`.
         mode: String,
-        /// Why this mode.
+        /// Why this mode was chosen.
         why: String,
         /// The cluster's name.
         cluster: String,
-        /// The profile's name; none where the times were solved for a takeover.
+        /// The profile's name, or `None` if the timings were derived from a takeover time.
         profile: Option<String>,
-        /// The takeover that the times were solved for.
+        /// The takeover time from which the timings were derived.
         takeover_ms: Option<f64>,
-        /// How many paths.
+        /// Number of paths to the disk.
         paths: u16,
-        /// d: between two defence rounds.
+        /// d: the interval between defence rounds.
         defend_interval_ms: f64,
-        /// w: what a holder is given to defend.
+        /// w: how long a holder has to defend.
         challenge_wait_ms: f64,
         /// s: the age of a proof at which an owner stops.
         self_stop_ms: f64,
@@ -82,17 +83,17 @@ events! {
         ))
     };
 
-    /// Something to know that changes nothing.
+    /// An informational note.
     Remark {
-        /// It.
+        /// The text of the note.
         text: String,
     } => line("note", FAINT, text);
 
-    /// The first look at the disk.
+    /// The disk's state was read for the first time.
     Found {
         /// The reservation in force.
         holder: Option<Holder>,
-        /// Who is registered.
+        /// The disk's registrations.
         registrations: Vec<Registration>,
     } => line("found", PLAIN, found(holder.as_ref(), registrations));
 
@@ -100,14 +101,14 @@ events! {
     Reborn {
         /// The key that was found.
         old_key: String,
-        /// Its nexus was the holder.
+        /// Whether the key's nexus was the holder.
         was_holder: bool,
     } => {
         let held = if *was_holder { ", which holds the disk" } else { "" };
         line("reborn", WARN, format!("an earlier process of this node left key {old_key} registered{held}"))
     };
 
-    /// Registered on a path.
+    /// This node registered on a path.
     Registered {
         /// The path.
         path: u16,
@@ -118,11 +119,11 @@ events! {
     /// SCSI-2: a LUN reset was sent to challenge the owner.
     ResetSent => line("challenge", PLAIN, "a LUN reset breaks the reservation");
 
-    /// The challenge wait runs.
+    /// The challenge wait has started.
     Waiting {
-        /// Who is challenged.
+        /// The holder being challenged.
         holder: Option<Holder>,
-        /// For how long from now.
+        /// The remaining wait.
         for_ms: f64,
     } => {
         let wait = span(*for_ms);
@@ -132,25 +133,25 @@ events! {
         })
     };
 
-    /// The wait starts over: a reset was seen.
+    /// The wait restarted because a reset was detected.
     WaitRestarted {
         /// The attention's codes, `asc/ascq`.
         attention: String,
     } => line("waiting", WARN, format!("from the start again: somebody reset the disk ({attention})"));
 
-    /// The race was lost.
+    /// This node lost the race for the disk.
     Lost {
-        /// To whom.
+        /// The winner.
         holder: Option<Holder>,
-        /// When the next try comes; null when none does.
+        /// Time until the next attempt, or null if there is none.
         again_in_ms: Option<f64>,
     } => line("lost", WARN, lost(holder.as_ref(), *again_in_ms));
 
     /// The holder did not defend, or has parked.
     Taking {
-        /// The key that is preempted; null when nobody holds.
+        /// The key being preempted, or null if there is no holder.
         victim: Option<String>,
-        /// It has parked the disk.
+        /// Whether the holder has parked the disk.
         handed_over: bool,
     } => line("taking", STRONG, match victim {
         Some(key) if *handed_over => format!("it was handed over: preempting {key}, which has parked"),
@@ -158,44 +159,44 @@ events! {
         None => "nobody holds the disk: reserving it".to_owned(),
     });
 
-    /// The disk has answered that with GOOD, which is not a win yet.
+    /// The disk returned GOOD for the take, which is not yet a win.
     Taken => line("taken", PLAIN, "GOOD, and now to be read back");
 
-    /// The old owner's writes are out of the way.
+    /// The barrier against the previous owner's writes is complete.
     Barrier {
-        /// How: `abort`, `lun-reset`, `clear-task-set`, `settle-only`, `nvme`.
+        /// The method: `abort`, `lun-reset`, `clear-task-set`, `settle-only` or `nvme`.
         by: String,
     } => line("barrier", PLAIN, barrier(by));
 
-    /// The disk refuses everybody else.
+    /// The disk refuses all other nodes.
     Held {
         /// The key of this term.
         key: Option<String>,
     } => line("held", GOOD, format!("the disk refuses everybody else{}", with(key.as_deref())));
 
-    /// Whatever the disk cannot fence may start.
+    /// This node is the owner and may start work that the disk cannot fence.
     Owner {
         /// The key of this term.
         key: Option<String>,
     } => line("OWNER", GOOD.bold(), format!("what the disk cannot fence may start{}", with(key.as_deref())));
 
-    /// A clean round.
+    /// A clean round completed.
     Defended {
         /// How old the proof is.
         age_ms: f64,
     } => None;
 
-    /// An epoch was begun on the quorum log.
+    /// A new epoch started in the quorum log.
     LogClaimed {
-        /// It.
+        /// The new epoch.
         epoch: u64,
         /// The last record that the log's checkpoint covers.
         checkpoint_lsn: String,
-        /// Records behind it.
+        /// Number of records after the checkpoint.
         records: u64,
-        /// The record that comes next.
+        /// The LSN of the next record.
         next_lsn: String,
-        /// What was found and did no harm.
+        /// Harmless anomalies found in the log.
         notes: Vec<String>,
     } => {
         let begins = format!("epoch {epoch} begins; {records} records behind the checkpoint");
@@ -205,37 +206,37 @@ events! {
 
     /// The file system is mounted.
     Mounted {
-        /// What, and where.
+        /// The device and its mount point.
         what: String,
-        /// As which file system.
+        /// The file system type.
         kind: String,
     } => line("mounted", PLAIN, format!("{what} ({kind})"));
 
     /// The file system is unmounted, or was detached after a loss.
     Unmounted {
-        /// What, and where.
+        /// The device and its mount point.
         what: String,
-        /// Why it is not.
+        /// The error, if unmounting failed.
         error: Option<String>,
     } => match error {
         None => line("unmounted", PLAIN, what),
         Some(why) => line("unmounted", BAD, format!("NOT {what}: {why}")),
     };
 
-    /// Everything of this owner has ended, and the mark of a hand-over is on its way to the log: whoever reads it takes the
-    /// disk at once.
+    /// This owner has stopped all its work and is writing the hand-over mark to the log. A node
+    /// that reads the mark takes the disk immediately.
     LogParking {
-        /// The epoch that it ends.
+        /// The epoch that the mark ends.
         epoch: u64,
     } => line("parking", PLAIN, format!(
         "epoch {epoch} ends: nothing of this node runs any more, and the log is told so"
     ));
 
-    /// The mark of a hand-over was sent to the log.
+    /// The hand-over mark was sent to the log.
     LogParked {
-        /// The epoch that it ends.
+        /// The epoch that the mark ends.
         epoch: u64,
-        /// Why nobody knows whether it arrived.
+        /// The write error, if any. After an error, the mark may or may not be in the log.
         error: Option<String>,
     } => match error {
         None => line("parked", GOOD, format!("epoch {epoch} is over; the next node takes the disk without a wait")),
@@ -244,9 +245,9 @@ events! {
 
     /// A registration was removed.
     Removed {
-        /// It.
+        /// The removed registration.
         registration: Registration,
-        /// Not of this cluster, or of other times.
+        /// Whether the key belongs to another cluster or uses different timings.
         foreign: bool,
     } => {
         let key = one(registration);
@@ -257,9 +258,9 @@ events! {
         }
     };
 
-    /// Three foreign registrations within a minute.
+    /// Three foreign registrations appeared within a minute.
     Contested {
-        /// The last one.
+        /// The latest foreign registration.
         registration: Registration,
     } => line("CONTESTED", BAD, format!(
         "three foreign registrations within a minute, the last {}: somebody else arbitrates over this disk; its nexus \
@@ -267,33 +268,33 @@ events! {
         one(registration)
     ));
 
-    /// One round met more keys to remove than the times cover.
+    /// A round had more keys to remove than the timings allow for.
     Crowded {
-        /// How many so far in the round.
+        /// Number of keys so far in the round.
         keys: u32,
-        /// How many the times cover.
+        /// Number of keys that the timings allow for.
         covered: u32,
     } => line("crowded", WARN, format!(
         "{keys} keys to remove in one round, the times cover {covered}: with so many challengers at once a live owner \
          may be late with one of them"
     ));
 
-    /// Nexuses have this node's key that this node did not send it to.
+    /// This node's key is registered on nexuses to which this node did not send it.
     KeyShared {
         /// The key.
         key: String,
-        /// How many initiator ports have it.
+        /// Number of initiator ports that have the key.
         nexuses: u32,
-        /// How often this node sent it.
+        /// Number of times this node sent the key.
         sent: u32,
     } => line("SHARED", BAD, format!(
         "{key} is this node's key, sent {sent} times, and {nexuses} initiator ports have it: a copy of this host is at \
          work (give it a --node of its own, and remove its state directory), or somebody has registered the key by hand"
     ));
 
-    /// Under the owner, APTPL was found off, or is on again.
+    /// The owner found APTPL disabled, or has enabled it again.
     Aptpl {
-        /// It is on.
+        /// Whether APTPL is enabled.
         active: bool,
     } => if *active {
         line("aptpl", PLAIN, "the reservation outlasts a power loss again")
@@ -304,7 +305,7 @@ events! {
 
     /// A round was voided or could not be finished.
     RoundFailed {
-        /// Why.
+        /// The reason for the failure.
         why: String,
         /// How old the proof is.
         age_ms: f64,
@@ -312,17 +313,17 @@ events! {
 
     /// A round started late.
     Late {
-        /// By how much.
+        /// The delay.
         by_ms: f64,
     } => line("late", WARN, format!("a round started {} late: this host is too busy", span(*by_ms)));
 
-    /// The disk took longer for an answer than the times allow for.
+    /// The disk took longer to respond than the timings allow.
     Slow {
-        /// Over which path.
+        /// The slow path.
         path: u16,
-        /// How long.
+        /// The response time.
         took_ms: f64,
-        /// What they allow for.
+        /// The longest response time that the timings allow.
         allowed_ms: f64,
     } => line("slow", WARN, format!(
         "path {path} took {} for an answer, the times allow for {}: `qctl disk check` tells which profile this disk \
@@ -331,51 +332,51 @@ events! {
         span(*allowed_ms)
     ));
 
-    /// This host stood still, or its clock was set: ownership is proved again before the next write.
+    /// This host stalled or its clock was set, so ownership is proved again before the next write.
     Stalled {
         /// `suspended`, `late`, `clock-set`.
         cause: String,
-        /// For so long, or by so much; negative when the clock was set back.
+        /// The length of the stall or clock step. Negative if the clock was set back.
         by_ms: f64,
     } => line("STALLED", WARN, stalled(cause, *by_ms));
 
-    /// A command did not come to a definite end, or was refused.
+    /// A command was refused, or its outcome is unknown.
     Trouble {
-        /// On which path.
+        /// The path on which the command was sent.
         path: u16,
-        /// Which.
+        /// The command.
         verb: String,
-        /// What came back.
+        /// The response or error.
         why: String,
     } => line("trouble", WARN, format!("{verb} on path {path}: {why}"));
 
-    /// A unit attention was met.
+    /// The disk reported a unit attention.
     Attention {
-        /// On which path.
+        /// The path that received the attention.
         path: u16,
-        /// Its codes, `asc/ascq`.
+        /// The attention's codes, `asc/ascq`.
         attention: String,
-        /// In words.
+        /// A description of the codes.
         words: String,
     } => line("attention", FAINT, format!("{attention} on path {path}: {words}"));
 
-    /// The disk may have been open.
+    /// The disk may have been open to other nodes.
     Exposed {
-        /// For how long at most.
+        /// Upper bound on the length of the exposure.
         at_most_ms: f64,
     } => line("EXPOSED", BAD, format!("the disk was open to everybody for at most {}", span(*at_most_ms)));
 
-    /// Taken again after a power loss.
+    /// This node took the disk again after a power loss.
     Retaken {
         /// The new key.
         key: String,
     } => line("retaken", WARN, format!("the disk lost power; it is ours again under key {key}"));
 
-    /// A path failed or is back.
+    /// A path failed or recovered.
     Path {
-        /// Which.
+        /// The path.
         path: u16,
-        /// Registered and usable.
+        /// Whether the path is registered and usable.
         usable: bool,
     } => if *usable {
         line("path", PLAIN, format!("path {path} can be used"))
@@ -383,19 +384,19 @@ events! {
         line("path", WARN, format!("path {path} cannot be used"))
     };
 
-    /// A path does not come back within its bound.
+    /// A command on a path did not return within its timeout.
     PathHung {
-        /// Which.
+        /// The hung path.
         path: u16,
-        /// In which verb.
+        /// The command that hangs.
         verb: String,
     } => line("hung", WARN, format!("path {path} does not come back from {verb}"));
 
-    /// It came back.
+    /// The command on a hung path has returned.
     PathBack {
-        /// Which.
+        /// The path.
         path: u16,
-        /// How late.
+        /// How late the command returned.
         late_by_ms: f64,
     } => line("path", PLAIN, format!("path {path} came back {} late", span(*late_by_ms)));
 
@@ -405,25 +406,25 @@ events! {
         late_by_ms: f64,
     } => line("FENCED", BAD, "the proof of ownership ran out: nothing here is believed any more");
 
-    /// Where the serials of keys come from, when that is out of the ordinary.
+    /// The serial numbers for keys come from an unusual source.
     Serials {
-        /// In words.
+        /// A description of the source.
         text: String,
     } => line("keys", FAINT, text);
 
-    /// The host refused something that makes the defender punctual.
+    /// The host denied a privilege that helps the defender to run on time.
     Unprivileged {
-        /// What.
+        /// The privilege.
         what: String,
-        /// Why.
+        /// The reason for the denial.
         why: String,
     } => line("note", FAINT, format!("without {what}: {why}"));
 
     /// The watchdog is armed.
     WatchdogArmed {
-        /// Its device.
+        /// The watchdog device.
         path: String,
-        /// Its timeout.
+        /// The watchdog's timeout.
         timeout_ms: f64,
     } => line("watchdog", PLAIN, format!(
         "{path} resets this machine {} after the last clean round",
@@ -432,63 +433,63 @@ events! {
 
     /// The watchdog could not be used.
     WatchdogFailed {
-        /// Its device.
+        /// The watchdog device.
         path: String,
-        /// Why.
+        /// The error.
         why: String,
     } => line("watchdog", BAD, format!("{path}: {why}"));
 
     /// The watchdog is disarmed.
     WatchdogDisarmed => line("watchdog", PLAIN, "disarmed");
 
-    /// The command runs.
+    /// The command has started.
     CommandStarted {
-        /// Its process.
+        /// The command's process ID.
         pid: i32,
-        /// It.
+        /// The command line.
         command: String,
     } => line("command", STRONG, format!("process {pid}: {command}"));
 
     /// TERM was sent to the command.
     CommandTerminating {
-        /// Why.
+        /// The reason for stopping the command.
         why: String,
     } => line("command", WARN, format!("TERM: {why}"));
 
-    /// KILL was sent to the command, or to what it left behind.
+    /// KILL was sent to the command or its leftover processes.
     CommandKilled {
-        /// How many processes.
+        /// Number of processes killed.
         processes: u32,
     } => line("command", WARN, format!("KILL to {processes} of its processes"));
 
-    /// The command and all that it had started have ended.
+    /// The command and all its descendants have exited.
     CommandEnded {
-        /// Its status.
+        /// The command's exit status.
         status: u8,
     } => {
         let style = if *status == 0 { GOOD } else { WARN };
         line("command", style, format!("ended with {status}, and nothing of it is left"))
     };
 
-    /// A signal asks for the end.
+    /// A signal requested shutdown.
     Signal {
-        /// Its name.
+        /// The signal's name.
         name: String,
     } => line("signal", STRONG, format!("{name}: stopping in good order"));
 
-    /// The reader was too slow: so many events are not here.
+    /// Events were dropped because the reader was too slow.
     Missed {
-        /// How many.
+        /// Number of dropped events.
         events: u64,
     } => line("missed", WARN, format!("{events} events came faster than they were read"));
 
-    /// The arbitration stands still.
+    /// The arbitration has stopped.
     Stopped {
         /// `released`, `withdrawn`, `not-taken`, `refused`, `deposed`, `self-stop`, `parked`.
         reason: String,
-        /// In words.
+        /// A description of the reason.
         words: String,
-        /// Who holds the disk now, where that is known.
+        /// The current holder, if known.
         holder: Option<Holder>,
     } => {
         let (label, style) = match reason.as_str() {
@@ -500,7 +501,7 @@ events! {
         line(label, style, stopped(words, holder.as_ref()))
     };
 
-    /// The last line.
+    /// The final event.
     Ended {
         /// The exit code.
         code: u8,

@@ -1,17 +1,16 @@
-//! `qctl arbitrate`: take the disk, keep it, run a command while it is ours.
+//! `qctl arbitrate`: takes the disk, defends it, and runs a command while this node owns it.
 //!
-//! | module | what it is |
-//! |---|---|
-//! | [`setup`] | arguments to settings: the disk, the protocol, the node |
-//! | [`drain`] | what this host has written to the disk before is written, or given up, before the start |
-//! | [`session`] | the main loop: tells the owner's life what has happened, and carries out what it leaves |
-//! | [`mount`] | the file system that the owner mounts (`--mount`) |
-//! | [`quorum_log`] | the log that the owner claims and parks in (`--log`) |
-//! | [`events`] | every event: its name, its fields, its sentence |
-//! | [`telling`] | what the arbiter tells, as such an event |
-//! | [`record`], [`timeline`], [`printer`] | events with their time, as JSON or as lines, on a thread of their own |
-//! | [`picture`], [`presence`] | how far it is, for metrics and for other programs of this host |
-//! | [`systemd`] | what a service manager is told |
+//! * [`setup`]: turns the arguments into settings for the disk, the protocol and the node.
+//! * [`drain`]: flushes or discards this host's earlier writes to the disk before the start.
+//! * [`session`]: the main loop, which feeds events to `Tenancy` and executes its outputs.
+//! * [`mount`]: the file system that the owner mounts (`--mount`).
+//! * [`quorum_log`]: the log that the owner claims and parks in (`--log`).
+//! * [`events`]: the name, fields and message of every event.
+//! * [`event_text`]: converts the arbiter's notices to those events.
+//! * [`record`], [`timeline`], [`printer`]: timestamped events, printed as JSON or text on a
+//!   separate thread.
+//! * [`live_status`], [`presence`]: the current state, for metrics and other local programs.
+//! * [`systemd`]: notifications to the service manager.
 
 mod drain;
 mod ending;
@@ -41,7 +40,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The cluster's name where none is given, for a log as for an arbiter.
+/// The default cluster name, for both logs and arbiters.
 pub(crate) const CLUSTER: &str = "qctl";
 
 /// `qctl arbitrate`.
@@ -77,88 +76,91 @@ pub(crate) struct Args {
     /// The disk: /dev/sdX, /dev/sgN, /dev/disk/by-id/..., /dev/mapper/..., /dev/nvmeXnY, or
     /// emu:FILE?nexus=NAME
     disk: String,
-    /// The protocol. With scsi2 every challenge resets the disk, which opens it to all until its owner has reserved it again:
-    /// beside a node that waits, for about one hundredth of the time
+    /// The protocol. With scsi2, every challenge resets the disk, which leaves it open to all nodes
+    /// until the owner reserves it again: about 1% of the time while another node waits
     #[arg(long, value_enum, default_value = "auto")]
     mode: ModeArg,
-    /// The times: classic, default or fast. The same on every node of the cluster
+    /// The timing profile: classic, default or fast. Must be the same on every node of the cluster
     #[arg(long, default_value = "default")]
     profile: ProfileArg,
-    /// In place of a profile: times for which a dead owner's disk has its next owner within this. The same on every node of
-    /// the cluster; `qctl sim times --takeover DURATION` prints them
+    /// Instead of a profile, use timings that replace a dead owner within this time. Must be the
+    /// same on every node of the cluster; `qctl sim times --takeover DURATION` prints the timings
     #[arg(long, value_name = "DURATION", conflicts_with = "profile", value_parser = crate::args::positive_duration)]
     takeover: Option<Duration>,
-    /// The cluster's name. Nodes with another name, or other times, are foreign to each other
+    /// The cluster's name. Nodes with different names or timings treat each other as foreign
     #[arg(long, value_name = "NAME", default_value = CLUSTER)]
     cluster: String,
-    /// This node's number in the cluster, 1 to 255 [default: made of this machine's id]
+    /// This node's number in the cluster, 1 to 255 [default: derived from this machine's ID]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
     node: Option<u8>,
-    /// Keep contending while another holds the disk, for that long at most
+    /// Keep contending while another node holds the disk, for at most DURATION if given
     #[arg(long, value_name = "DURATION", num_args = 0..=1, require_equals = true,
           value_parser = crate::args::positive_duration)]
     wait: Option<Option<Duration>>,
-    /// Take only what nobody holds
+    /// Take the disk only if it has no holder
     #[arg(long)]
     no_preempt: bool,
     /// PREEMPT instead of PREEMPT AND ABORT, for targets that hang in the latter
     #[arg(long)]
     no_abort: bool,
-    /// Go on although the target forgets reservations at a power loss: until the owner has reserved
-    /// again, anybody can write
+    /// Continue even if the target loses reservations on power loss. Any node can then write until
+    /// the owner has reserved the disk again
     #[arg(long)]
     accept_no_aptpl: bool,
     /// Remove the registrations of another cluster, and take its disk
     #[arg(long)]
     evict_foreign: bool,
-    /// The quorum log: `disk` for one on the disk itself, or a file or block device (`qctl log create` makes one).
-    /// The owner claims its next epoch before CMD starts. At a clean stop the disk is not released but parked in the
-    /// log: still held, and taken by the next node at once
+    /// The quorum log: `disk` for a log on the disk itself, or a file or block device (see
+    /// `qctl log create`). The owner claims the next epoch before CMD starts. A clean stop parks
+    /// the disk instead of releasing it: the disk stays held, and the next node takes it
+    /// immediately
     #[arg(long, value_name = "WHERE")]
     log: Option<quorum_log::Where>,
-    /// Mount this file system while the disk is ours: after the win and before CMD, unmounted after CMD. The log may
-    /// be a file in it (then a clean stop releases the disk: nobody could read a mark in it)
+    /// Mount this file system after winning the disk and before CMD starts, and unmount it after
+    /// CMD exits. The log may be a file in it; a clean stop then releases the disk, because no
+    /// other node could read the parked mark
     #[arg(long, value_name = "DEVICE:DIR")]
     mount: Option<mount::Mount>,
-    /// Between TERM and KILL when CMD is stopped. When the disk is lost, never longer than the times allow
+    /// Time between TERM and KILL when CMD is stopped. Capped by the timings when the disk is lost
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = crate::args::duration)]
     grace: Duration,
-    /// Arm this watchdog while the disk is held: it resets the machine if qctl neither proves ownership
-    /// nor stops
+    /// Arm this watchdog while the disk is held: it resets the machine if qctl neither proves
+    /// ownership nor stops
     #[arg(long, value_name = "PATH")]
     watchdog: Option<PathBuf>,
     /// Use the watchdog even if it cannot be disarmed again
     #[arg(long, requires = "watchdog")]
     watchdog_nowayout_ok: bool,
-    /// Keep the locks and serials in this directory, as a host of its own would: disks emulated here only
+    /// Keep locks and serials in this directory, to simulate a separate host (locally emulated
+    /// disks only)
     #[arg(long, value_name = "DIR", hide = true)]
     host_files: Option<PathBuf>,
-    /// Where the events go: stdout, stderr, none, or a file that they are added to. With CMD, standard output
-    /// is then CMD's alone
+    /// Where to write events: stdout, stderr, none, or a file to append to. Redirecting them leaves
+    /// standard output to CMD
     #[arg(long, value_name = "WHERE", default_value = "stdout")]
     events: Results,
-    /// Answer there with metrics for Prometheus: an address and a port, or a port of this host
+    /// Serve Prometheus metrics on this address and port, or on this local port
     #[arg(long, value_name = "ADDRESS")]
     metrics: Option<metrics::Address>,
-    /// Run this shell command once at ownership, without tying it to it
+    /// Run this shell command once on becoming the owner; it is not stopped when ownership ends
     #[arg(long, value_name = "CMD", conflicts_with = "command")]
     then: Option<String>,
-    /// Run this while the disk is ours
+    /// Run this command while this node owns the disk
     #[arg(last = true, value_name = "CMD")]
     command: Vec<OsString>,
 }
 
 impl Args {
-    /// What is wrong with the command line itself is said before the disk is touched.
+    /// Validates the command line before the disk is touched.
     fn refuse_slips(&self) -> Result<(), Failure> {
-        // What is in the file system of --mount is there only once the disk is ours.
+        // The program may be on the file system of --mount, which is not mounted yet.
         if self.mount.is_some() {
             return program::refuse_none(&self.command);
         }
         program::refuse_unknown(&self.command)
     }
 
-    /// Answers whoever asks for metrics from now on; where, in words.
+    /// Starts the metrics server, if requested, and returns a note with its URL.
     fn serve_metrics(&self, picture: &Arc<Picture>) -> Result<Option<String>, Failure> {
         let Some(address) = self.metrics else {
             return Ok(None);
@@ -168,9 +170,10 @@ impl Args {
         Ok(Some(format!("metrics at http://{at}/metrics")))
     }
 
-    /// Arbitrates until there is nothing more to do.
+    /// Runs the arbitration to completion.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        // Before there is another thread, and opening a disk may start one: all inherit the mask.
+        // Block signals first so that all threads inherit the mask. Opening a disk may start a
+        // thread.
         let signals = session::block_signals()?;
         context.output.send_results(&self.events)?;
         self.refuse_slips()?;

@@ -1,8 +1,8 @@
-//! What the sentences of several events share, and those that have more than one form.
+//! Message fragments that several events share, and messages with several forms.
 
 use super::record::{Holder, Registration};
 
-/// The reservations of a mode, and where the times come from.
+/// Describes the mode's kind of reservation and the source of the timings.
 pub(super) fn started(
     mode: &str,
     profile: Option<&str>,
@@ -62,7 +62,7 @@ pub(super) fn by(holder: &Holder) -> String {
     }
 }
 
-/// A key of our cluster by its node, anybody else's by its nexus.
+/// Describes a registration by its node if it belongs to this cluster, and otherwise by its nexus.
 pub(super) fn one(registration: &Registration) -> String {
     match (registration.node, &registration.nexus) {
         (Some(node), _) => format!("node {node} ({})", registration.key),
@@ -71,7 +71,7 @@ pub(super) fn one(registration: &Registration) -> String {
     }
 }
 
-/// Its own fault, and no peer's.
+/// Describes a stall, attributing it to this host rather than to a peer.
 pub(super) fn stalled(cause: &str, by_ms: f64) -> String {
     let what = match cause {
         "suspended" => format!("this host was suspended for {}", span(by_ms)),
@@ -103,7 +103,7 @@ pub(super) fn with(key: Option<&str>) -> String {
     key.map(|key| format!(" (key {key})")).unwrap_or_default()
 }
 
-/// Milliseconds as people read them.
+/// Formats milliseconds for display.
 pub(super) fn span(ms: f64) -> String {
     if ms < 10.0 {
         format!("{ms:.1} ms")

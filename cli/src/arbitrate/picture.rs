@@ -1,7 +1,8 @@
-//! What an arbitration is like at this moment, folded from its events: for metrics, and for whoever asks which disks this
-//! machine holds.
+//! The current state of an arbitration, derived from its events. Used for metrics and for listing
+//! the disks that this machine holds.
 //!
-//! Invariant: nobody who looks holds up the loop; a look copies under a lock, and writes elsewhere.
+//! Invariant: readers never stall the main loop. They copy the state under a lock, and do their I/O
+//! outside it.
 
 use super::presence::Presence;
 use super::record::{Record, What};
@@ -11,20 +12,20 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Who has not challenged for so long waits no longer.
+/// How long after its last challenge a node still counts as waiting.
 const WAITS_FOR: Duration = Duration::from_secs(60);
 
-/// How far this node has come.
+/// This node's progress in the arbitration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Stage {
-    /// Another has the disk, or nobody has it yet.
+    /// The disk is free or held by another node.
     #[default]
     Contending,
-    /// The disk refuses everybody else.
+    /// The disk refuses all other nodes.
     Held,
-    /// What the disk cannot fence may run.
+    /// This node may run work that the disk cannot fence.
     Owner,
-    /// It is over.
+    /// The arbitration has stopped.
     Over,
 }
 
@@ -39,7 +40,7 @@ impl Stage {
     }
 }
 
-/// The picture.
+/// The arbitration's current state, shared between threads.
 #[derive(Default)]
 pub(super) struct Picture(Mutex<State>);
 
@@ -48,7 +49,7 @@ struct State {
     presence: Presence,
     stage: Stage,
     ownership: Option<Ownership>,
-    /// From the first command of a clean round to its last answer.
+    /// Durations of clean rounds, from the first command to the last response.
     rounds: Histogram,
     failed_rounds: u64,
     takes: u64,
@@ -65,7 +66,8 @@ impl Picture {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes an event in; `ownership` is asked only where there is news of it. True when others should know.
+    /// Applies an event and returns whether the presence file needs an update. Calls `ownership`
+    /// only for events that change the ownership.
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "most events change nothing that anybody asks for"
@@ -148,12 +150,12 @@ impl Picture {
         is_news
     }
 
-    /// For whoever asks which disks this machine holds.
+    /// Returns the data for the presence file, which shows the disks that this machine holds.
     pub(super) fn presence(&self) -> Presence {
         self.lock().presence.clone()
     }
 
-    /// For a monitoring system.
+    /// Renders the Prometheus metrics.
     pub(super) fn metrics(&self) -> String {
         let state = self.lock();
         let at = now();

@@ -1,6 +1,7 @@
-//! A note of every `qctl arbitrate` that runs on this host, in the folder of its locks: which disk, how far it is, who waits.
+//! Presence files. Each running `qctl arbitrate` keeps one in its lock directory, with its disk,
+//! its state and the waiting nodes.
 //!
-//! Invariant: the writer keeps its note locked, so one that can be locked is left over from a process that was killed.
+//! Invariant: the writer keeps its file locked, so an unlocked file was left by a killed process.
 
 use serde::{Deserialize, Serialize};
 use std::fs::{File, TryLockError};
@@ -12,23 +13,23 @@ use std::time::Duration;
 
 const START: &str = "arbitrating-";
 
-/// A longer note is none of ours.
+/// Maximum size of a valid presence file.
 const BYTES_MAX: u64 = 64 * 1024;
 
-/// A note may be half written; the other half follows at once.
+/// Number of attempts to read or lock a file, which may briefly be half written.
 const LOOKS: u32 = 5;
 
-/// The pause between two attempts to read or lock a note.
+/// The pause between two attempts to read or lock a file.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// What a note says.
+/// The contents of a presence file.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Presence {
-    /// The process.
+    /// The ID of the arbitrating process.
     pub(crate) pid: i32,
-    /// The disk, as it was named there.
+    /// The disk, as named on that process's command line.
     pub(crate) disk: String,
-    /// Its world-wide name.
+    /// The disk's world-wide name.
     pub(crate) wwid: String,
     /// `pr` or `scsi2`.
     pub(crate) mode: String,
@@ -38,29 +39,30 @@ pub(crate) struct Presence {
     pub(crate) node: u8,
     /// `contending`, `held`, `owner` or `over`.
     pub(crate) state: String,
-    /// Since when, RFC 3339.
+    /// When the state was entered, in RFC 3339 format.
     pub(crate) since: String,
     /// The key that holds the disk.
     pub(crate) key: Option<String>,
-    /// The other nodes that have asked for the disk lately.
+    /// The other nodes that have recently challenged for the disk.
     pub(crate) waiting: Vec<u8>,
 }
 
 impl Presence {
-    /// The disk refuses everybody else.
+    /// Returns whether the process holds the disk, which then refuses all other nodes.
     pub(crate) fn holds(&self) -> bool {
         matches!(self.state.as_str(), "held" | "owner")
     }
 }
 
-/// Keeps the note of this process; it goes when this is dropped.
+/// This process's presence file, removed on drop.
 pub(super) struct Note {
     path: PathBuf,
     news: SyncSender<()>,
 }
 
 impl Note {
-    /// Begins it, with what there is to say at each renewal. A host that does not take it is no reason not to arbitrate.
+    /// Creates the file. `presence` supplies the contents for each refresh. Returns `None` on
+    /// failure, which must not prevent arbitration.
     pub(super) fn begin(
         folder: &Path,
         presence: impl Fn() -> Presence + Send + 'static,
@@ -82,16 +84,16 @@ impl Note {
         let (news, told) = sync_channel(1);
         std::thread::spawn(move || {
             while let Ok(()) = told.recv() {
-                // The next news writes it anew.
+                // Ignore errors: the next refresh rewrites the file.
                 drop(write(&file, &presence()));
             }
         });
         Some(Self { path, news })
     }
 
-    /// There is news; it is written soon, by another thread.
+    /// Asks the background thread to rewrite the file.
     pub(super) fn renew(&self) {
-        // One that waits already will do for this as well.
+        // If a refresh is already queued, it covers this one too.
         let _waits = self.news.try_send(());
     }
 }
@@ -116,7 +118,7 @@ fn write(file: &File, presence: &Presence) -> io::Result<()> {
     file.set_len(length as u64)
 }
 
-/// All that arbitrate on this host, by their disks.
+/// Returns all running arbitrations on this host, sorted by disk.
 pub(crate) fn all(folder: &Path) -> Vec<Presence> {
     let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
     let notes = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(START));

@@ -1,8 +1,9 @@
-//! Prints on a thread of its own: a reader that stands still must not hold up an owner.
+//! Prints events on a separate thread, so that a stalled reader cannot block an owner.
 //!
 //! Invariants:
-//! * handing a record over never blocks; what finds no room is counted, and said when there is room again;
-//! * the end waits for a slow reader, but not for ever.
+//! * Queueing a record never blocks. Dropped records are counted, and the count is reported once
+//!   the queue has room.
+//! * Shutdown waits for a slow reader, but only for a limited time.
 
 use super::record::{Record, What};
 use super::timeline::Line;
@@ -10,13 +11,13 @@ use crate::output::Output;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::Duration;
 
-/// Minutes of a busy arbitration.
+/// Queue capacity in records, enough for minutes of a busy arbitration.
 const WAITING_MAX: usize = 1024;
 
-/// What the end waits for a reader that stands still.
+/// How long shutdown waits for a stalled reader.
 const END_MAX: Duration = Duration::from_secs(2);
 
-/// The hand-over end.
+/// A handle that queues records for the printing thread.
 pub(super) struct Printer {
     records: SyncSender<Record>,
     ended: Receiver<Output>,
@@ -24,7 +25,7 @@ pub(super) struct Printer {
 }
 
 impl Printer {
-    /// Starts to print; the timeline's offsets count from `began_ns`.
+    /// Starts the printing thread. Timeline offsets are relative to `began_ns`.
     pub(super) fn start(mut output: Output, began_ns: u64) -> Self {
         let (records, records_in) = sync_channel::<Record>(WAITING_MAX);
         let (ended_in, ended) = sync_channel(1);
@@ -35,7 +36,7 @@ impl Printer {
                     began_ns,
                     who: None,
                 };
-                // A stdout that breaks is no reason to lose a disk; a closed pipe is none at all.
+                // An output error, such as a closed pipe, must not cause the loss of the disk.
                 let _unprinted = output.event(&line);
             }
             let _nobody_waits = ended_in.send(output);
@@ -47,7 +48,7 @@ impl Printer {
         }
     }
 
-    /// Prints a record, now or soon.
+    /// Queues a record for printing.
     pub(super) fn print(&mut self, record: Record) {
         if self.missed > 0 {
             let missed = Record {
@@ -66,7 +67,7 @@ impl Printer {
         }
     }
 
-    /// Everything has been handed over: the output again, or nothing when its reader stands still.
+    /// Waits for the queue to drain. Returns the output, or `None` if its reader is stalled.
     pub(super) fn end(self) -> Option<Output> {
         drop(self.records);
         self.ended.recv_timeout(END_MAX).ok()

@@ -1,6 +1,7 @@
-//! The quorum log of an arbitration (`--log`): where it is, its claim at `Held`, its mark at a hand-over.
+//! The quorum log of an arbitration (`--log`): locates it, claims it at `Held`, and writes the
+//! hand-over mark.
 //!
-//! Reading and writing it can block, so it happens on threads of its own; the session hears how it went.
+//! Log I/O can block, so it runs on separate threads that report to the session.
 
 use crate::exit::{Exit, Failure};
 use crate::words::quoted;
@@ -20,14 +21,14 @@ use std::sync::Arc;
 /// Where the log is.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Where {
-    /// On the disk that is arbitrated, from its first block on.
+    /// On the arbitrated disk, starting at its first block.
     Disk,
     /// In this file or on this block device.
     Path(PathBuf),
 }
 
 impl Where {
-    /// Refuses a file or block device that is not there.
+    /// Fails if the file or block device does not exist.
     pub(super) fn refuse_missing(&self) -> Result<(), Failure> {
         match self {
             Self::Path(path) if !path.exists() => Err(missing(path)),
@@ -48,7 +49,7 @@ impl FromStr for Where {
     }
 }
 
-/// The log, before and after it is claimed.
+/// Access to the log, both before and after it is claimed.
 pub(super) struct Place {
     means: Means,
     cluster: String,
@@ -62,10 +63,10 @@ enum Means {
     Path(PathBuf),
 }
 
-/// A claimed log, on whatever it is.
+/// A claimed log on any kind of storage.
 pub(super) type OwnedLog = Log<Arc<dyn Storage>>;
 
-/// A claim as it is told.
+/// A claimed log, with the details to report about it.
 pub(super) struct Claim {
     pub(super) log: Arc<OwnedLog>,
     pub(super) checkpoint: Lsn,
@@ -75,7 +76,8 @@ pub(super) struct Claim {
 }
 
 impl Place {
-    /// Takes one path's plain commands for the log, where it is on the disk itself.
+    /// Prepares access to the log. For a log on the disk itself, takes one path's device for block
+    /// I/O.
     pub(super) fn new(
         place: &Where,
         disk: &mut Disk,
@@ -115,8 +117,9 @@ impl Place {
         })
     }
 
-    /// Refuses what is no log, or another cluster's, before anything is sent that others would notice. What cannot be read
-    /// now, because another node's reservation shuts this one out, is read once the disk is ours.
+    /// Rejects storage that holds no log or another cluster's log, before any command that other
+    /// nodes would notice. If another node's reservation prevents the read, the check is deferred
+    /// until this node holds the disk.
     pub(super) fn refuse_wrong(&self, place: &Where, disk: &str) -> Result<(), Failure> {
         let root = match &self.means {
             Means::Lun(lun) => qlog::peek(&lun.reader()),
@@ -137,7 +140,8 @@ impl Place {
         checked.map_err(|error| failure(place, disk, &error))
     }
 
-    /// Everything that was written was answered with GOOD, and what went wrong was a read: of the mark, if it was sent.
+    /// Returns whether every write returned GOOD and only a read failed. If the mark was sent, that
+    /// read was its read-back.
     pub(super) fn only_a_read_failed(&self) -> bool {
         match &self.means {
             Means::Lun(lun) => lun.only_a_read_failed(),
@@ -145,7 +149,8 @@ impl Place {
         }
     }
 
-    /// On the disk itself it is written over the arbiter's nexus, and keeps that locked while a write is under way.
+    /// Keeps the arbiter's nexus locked while a log write is in flight. Applies only to a log on
+    /// the disk itself, which is written over that nexus.
     pub(super) fn accompany(&self, with: Companion) {
         match &self.means {
             Means::Lun(lun) => lun.accompany(with),
@@ -153,7 +158,7 @@ impl Place {
         }
     }
 
-    /// For the arbiter, which looks for the mark.
+    /// Returns a reader with which the arbiter polls for the hand-over mark.
     pub(super) fn reader(&self) -> Box<dyn QuorumLog> {
         match &self.means {
             Means::Lun(lun) => Box::new(lun.reader()),
@@ -161,7 +166,7 @@ impl Place {
         }
     }
 
-    /// Claims it on a thread of its own; `told` hears how it went.
+    /// Claims the log on a separate thread and passes the result to `on_done`.
     pub(super) fn claim(
         &self,
         ownership: Ownership,
@@ -196,7 +201,7 @@ impl Means {
     }
 }
 
-/// Writes the mark of a hand-over on a thread of its own; `told` hears how it went.
+/// Writes the hand-over mark on a separate thread and passes the result to `on_done`.
 pub(super) fn park(
     log: Arc<OwnedLog>,
     ownership: Ownership,
@@ -205,7 +210,7 @@ pub(super) fn park(
     std::thread::spawn(move || told(quorum::log::park(&log, &ownership)));
 }
 
-/// Opened for each look, so that it need not be there before.
+/// A reader that opens the file for each read, so the file need not exist in advance.
 struct PathReader(PathBuf);
 
 impl QuorumLog for PathReader {
@@ -215,7 +220,7 @@ impl QuorumLog for PathReader {
     }
 }
 
-/// How much a log holds.
+/// A log's checkpoint position and record count.
 #[derive(Default)]
 struct Count {
     checkpoint: Lsn,
@@ -243,7 +248,7 @@ fn missing(path: &Path) -> Failure {
     )
 }
 
-/// Why the disk was not taken, or was given back although it was held: its log cannot be used.
+/// Builds the error for an unusable log, because of which the disk was not taken or was released.
 pub(super) fn failure(place: &Where, disk: &str, error: &LogError) -> Failure {
     let place = match place {
         Where::Disk => disk.to_owned(),

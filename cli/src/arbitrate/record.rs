@@ -1,5 +1,5 @@
-//! One event of an arbitration as a value: what `--json` prints, a line each, and what the timeline puts
-//! into words. `qctl demo` reads it back from its contenders.
+//! A timestamped arbitration event. `--json` prints one per line, and the timeline renders it as
+//! text. `qctl demo` parses these records from its contenders' output.
 
 pub(crate) use super::events::What;
 
@@ -8,7 +8,7 @@ use scsi::reservation::{Attention, Key};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Something that happened, when, and to which node.
+/// An event with its time and node.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct Record {
     /// Wall clock, UTC, RFC 3339.
@@ -17,13 +17,13 @@ pub(crate) struct Record {
     pub(crate) monotonic_ns: u64,
     /// The node's number.
     pub(crate) node: u8,
-    /// What happened.
+    /// The event.
     #[serde(flatten)]
     pub(crate) what: What,
 }
 
 impl Record {
-    /// An event of this moment.
+    /// Creates a record of an event that occurred at `at`.
     pub(crate) fn new(at: Moment, node: u8, what: What) -> Self {
         Self {
             time: at.time,
@@ -37,37 +37,36 @@ impl Record {
 /// A reservation in force.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Holder {
-    /// The holder's key; null when the disk does not tell, or every registrant holds.
+    /// The holder's key, or null if the disk does not report it or every registrant is a holder.
     pub(crate) key: Option<String>,
     /// The type's short name.
     #[serde(rename = "type")]
     pub(crate) kind: String,
-    /// The node of our cluster that holds; null for anybody else.
+    /// The holder's node number, or null if the holder is not in this cluster.
     pub(crate) node: Option<u8>,
 }
 
 /// One registration.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Registration {
-    /// Its key.
+    /// The registered key.
     pub(crate) key: String,
-    /// The registrant, where the disk tells.
+    /// The registrant's nexus, if the disk reports it.
     pub(crate) nexus: Option<String>,
-    /// The node of our cluster; null for a key of anybody else.
+    /// The registrant's node number, or null for a foreign key.
     pub(crate) node: Option<u8>,
 }
 
-/// A key as a string.
 pub(crate) fn text(key: Key) -> String {
     key.to_string()
 }
 
-/// An attention's codes as the standards print them.
+/// Formats an attention's codes as the standards print them.
 pub(crate) fn codes(attention: Attention) -> String {
     format!("{:02X}/{:02X}", attention.asc, attention.ascq)
 }
 
-/// A span in milliseconds, to the microsecond.
+/// Converts a duration to milliseconds, rounded to the microsecond.
 pub(crate) fn ms(span: Duration) -> f64 {
     (span.as_secs_f64() * 1e6).round() / 1e3
 }
@@ -80,7 +79,7 @@ mod tests {
     use serde_json::{Value, json};
     use std::collections::BTreeSet;
 
-    /// One of each event.
+    /// Returns a sample of every event.
     fn samples() -> Vec<What> {
         let key = || "0xa712345607abcdef".to_owned();
         let text = || "words".to_owned();

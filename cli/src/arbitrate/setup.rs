@@ -1,4 +1,5 @@
-//! From arguments to what an arbiter starts with: the disk opened, the protocol chosen, the names found.
+//! Turns the arguments into arbiter settings: opens the disk, chooses the protocol and resolves the
+//! names.
 
 use super::quorum_log::Place;
 use super::record::{What, ms};
@@ -21,37 +22,38 @@ use std::path::PathBuf;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-/// The bound on opening the disk and on the one look at what it can do.
+/// Timeout for opening the disk and for querying its capabilities.
 const OPEN_MAX: Duration = Duration::from_secs(5);
 
-/// How often a block node is asked whether it is in use: another's look at it passes.
+/// Number of in-use checks of a block device, because another process may be probing it briefly.
 const CLAIM_LOOKS: u32 = 10;
 
-/// What to do about a file system that lives on.
+/// Advice for a file system that is still active.
 pub(super) const STILL_IN_USE_HINT: &str =
     "end what keeps it, or unmount it there (`nsenter -t PID -m umount DIR`)";
 
-/// Everything that an arbitration starts with.
+/// Everything needed to start an arbitration.
 pub(super) struct Setup {
-    /// The paths' verbs.
+    /// The reservation interface of each path.
     pub(super) paths: Vec<Box<dyn Reservations>>,
-    /// For the arbiter.
+    /// The arbiter's settings.
     pub(super) settings: Settings,
     /// The quorum log.
     pub(super) log: Option<Place>,
     /// The first event.
     pub(super) started: What,
-    /// What the user should know before.
+    /// Notes to show the user at the start.
     pub(super) remarks: Vec<String>,
-    /// SCSI-2: the device, as the kernel names it when it tells of a reset.
+    /// SCSI-2 only: the device's name in the kernel's reset messages.
     pub(super) device: Option<String>,
-    /// Between TERM and KILL at a loss: never longer than the times allow for stopping.
+    /// Time between TERM and KILL when the disk is lost, capped by the timings' stop time.
     pub(super) loss_grace: Duration,
 }
 
-/// Opens the disk and settles what is left open by the arguments. Changes nothing on the disk.
+/// Opens the disk and resolves the settings that the arguments omit. Does not modify the disk.
 pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
-    // To open an emulated disk may make one. What is in the file system of --mount can be seen only once the disk is ours.
+    // Check the log first, because opening an emulated disk may create it. Files under --mount are
+    // visible only once this node holds the disk.
     if let (Some(place), None) = (&args.log, &args.mount) {
         place.refuse_missing()?;
     }
@@ -67,7 +69,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
     let mut remarks = std::mem::take(&mut disk.remarks);
     remarks.extend(drain::drain(&disk, OPEN_MAX)?);
     let wwid = disk.identity.wwid.clone().unwrap_or_else(|| {
-        // The address is the same by every node of the path.
+        // All device nodes of a path share the same address.
         let address = disk.identity.address.map(|address| address.to_string());
         let name = address.unwrap_or_else(|| disk.name.clone());
         remarks.push(format!(
@@ -89,7 +91,7 @@ pub(super) fn setup(args: &Args, context: &Context) -> Result<Setup, Failure> {
         .map(|place| Place::new(place, &mut disk, &args.cluster, node.0, times))
         .transpose()?;
     if let (Some(place), Some(log)) = (&args.log, &log)
-        // What is in the file system of --mount can be read only once the disk is ours.
+        // Files under --mount are readable only once this node holds the disk.
         && args.mount.is_none()
     {
         log.refuse_wrong(place, &args.disk)?;
@@ -142,8 +144,8 @@ fn open(args: &Args, context: &Context) -> Result<Disk, Failure> {
     crate::disk::opening::open(&args.disk, &context.global, &options)
 }
 
-/// What is mounted, swapped to or stacked on the disk writes by itself, and from the moment this host is
-/// registered nothing keeps those writes off another owner's disk.
+/// Rejects a disk that is mounted, used as swap or part of a stacked device. These write on their
+/// own, and once this host is registered, nothing keeps their writes off another owner's disk.
 fn refuse_in_use(disk: &Disk) -> Result<(), Failure> {
     let uses = guard::in_use(disk);
     if uses.is_empty() {
@@ -157,10 +159,12 @@ fn refuse_in_use(disk: &Disk) -> Result<(), Failure> {
     ))
 }
 
-/// A file system can live on the disk although no table of this process shows it: mounted in a container, or detached and
-/// still open. Registered with ours, its nexus would let its pages through; mounted again, it would show them.
+/// Rejects a disk with an active file system that this process's mount table does not show, such as
+/// one mounted in a container, or detached but still open. Registering its nexus would let its
+/// dirty pages through, and mounting it again would expose them.
 ///
-/// Asked are the nodes of the paths that this arbiter will register: what goes through another one the disk refuses.
+/// Only the device nodes of the paths that this arbiter will register are checked, because the disk
+/// rejects writes on other paths.
 fn refuse_claimed(args: &Args, disk: &Disk) -> Result<(), Failure> {
     let source = args.mount.as_ref().map(|mount| mount.source().to_owned());
     let mut devices: Vec<PathBuf> = source.into_iter().collect();
@@ -170,7 +174,7 @@ fn refuse_claimed(args: &Args, disk: &Disk) -> Result<(), Failure> {
     }
     let (found_in, found) = channel();
     std::thread::spawn(move || {
-        // What cannot be opened says so when it is used.
+        // If a device cannot be opened, the error is reported when it is used.
         let look = |device: &PathBuf| in_use::claimed(device, CLAIM_LOOKS).ok().flatten();
         let _nobody_waits_any_more = found_in.send(devices.iter().find_map(look));
     });
@@ -192,8 +196,8 @@ fn refuse_claimed(args: &Args, disk: &Disk) -> Result<(), Failure> {
     }
 }
 
-/// What goes through a block node goes through the kernel's nexus: neither fenced with ours nor registered with it, and
-/// on a loss nothing stops it.
+/// Rejects a disk that is also attached as a block device. That device uses the kernel's nexus,
+/// which is neither registered nor fenced with ours, so nothing stops its I/O if the disk is lost.
 fn refuse_attached(disk: &Disk) -> Result<(), Failure> {
     let [first, ..] = disk.attached.as_slice() else {
         return Ok(());
@@ -212,8 +216,8 @@ fn refuse_attached(disk: &Disk) -> Result<(), Failure> {
     ))
 }
 
-/// Of the profile, or solved for the takeover that was asked for: from that target alone, so that every node of the
-/// cluster comes to the same ones.
+/// Returns the profile's timings, or derives them from `--takeover`. They depend only on that
+/// target, so that all nodes compute the same values.
 fn times(args: &Args, mode: Mode) -> Result<Times, Failure> {
     match args.takeover {
         None => Ok(args.profile.0.times(mode)),
@@ -233,7 +237,7 @@ fn policy(args: &Args) -> Policy {
     }
 }
 
-/// The protocol, and why this one.
+/// Chooses the protocol, and returns it with the reason for the choice.
 fn mode(args: &Args, disk: &mut Disk) -> Result<(Mode, String), Failure> {
     match args.mode {
         ModeArg::Pr => return Ok((Mode::Persistent, "as asked".to_owned())),
@@ -262,7 +266,7 @@ fn mode(args: &Args, disk: &mut Disk) -> Result<(Mode, String), Failure> {
     }
 }
 
-/// What the first path that answers says; what is known already where none does.
+/// Returns the capabilities from the first path that responds, or the cached ones if none does.
 fn capabilities(disk: &mut Disk) -> Capabilities {
     for path in &mut disk.paths {
         let exchange = path.reservations.perform(&Verb::ReadCapabilities, OPEN_MAX);
@@ -273,9 +277,10 @@ fn capabilities(disk: &mut Disk) -> Capabilities {
     disk.paths[0].reservations.capabilities()
 }
 
-/// A SCSI-2 reservation is of one path, so a second one that does not work now is no choice to be made by the user.
+/// Removes paths that do not work. A SCSI-2 reservation belongs to one path, and the user should
+/// not have to choose between a working path and a dead one.
 fn leave_dead_paths_out(disk: &mut Disk) {
-    // Those that did not work when the disk was opened come last.
+    // Paths that failed when the disk was opened come last.
     let mut is_first = true;
     disk.paths.retain_mut(|path| {
         let mut is_dead = || {
@@ -289,8 +294,9 @@ fn leave_dead_paths_out(disk: &mut Disk) {
     });
 }
 
-/// Where the state and the locks are. Two hosts can be played on one only where a nexus is not the host's: on
-/// an emulated disk, and in an iSCSI session over the loopback, whose initiator name each player has for itself.
+/// Returns the state and lock directories. One host can simulate several only if the nexus does not
+/// belong to the host: on an emulated disk, or in a loopback iSCSI session where each simulated
+/// host has its own initiator name.
 fn host_files(args: &Args, disk: &Disk) -> Result<(PathBuf, PathBuf), Failure> {
     let Some(dir) = args.host_files.clone().or_else(quorum::host::host_files) else {
         return Ok((state_dir(), runtime_dir()));
@@ -314,7 +320,7 @@ fn is_played(path: &Path) -> bool {
     }
 }
 
-/// A number of this machine, where none is given: the same at every start, and seldom another's.
+/// Derives a default node number that is stable across restarts and unlikely to collide.
 fn own_node(disk: &Disk) -> (NodeNumber, &'static str) {
     let machine = std::fs::read_to_string("/etc/machine-id").unwrap_or_default();
     let machine = match machine.trim() {
@@ -324,7 +330,7 @@ fn own_node(disk: &Disk) -> (NodeNumber, &'static str) {
         id => id.to_owned(),
     };
     let emulated = disk.paths.iter().find(|path| path.way == Way::Emulated);
-    // Every nexus of an emulated disk is a machine of its own.
+    // Each nexus of an emulated disk counts as a separate machine.
     let (seed, of) = match emulated {
         Some(path) => (format!("{machine} {}", path.name), "its nexus name"),
         None => (machine, "this machine's id"),
@@ -362,14 +368,14 @@ fn too_many_paths(disk: &Disk) -> Failure {
     )
 }
 
-/// Which protocol.
+/// The reservation protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub(crate) enum ModeArg {
     /// Persistent reservations (SCSI-3, NVMe)
     Pr,
     /// SCSI-2 RESERVE and LUN reset
     Scsi2,
-    /// Persistent reservations where the disk has them
+    /// Persistent reservations if the disk supports them
     Auto,
 }
 

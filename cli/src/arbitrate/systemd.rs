@@ -1,7 +1,7 @@
-//! What a service manager is told (sd_notify): ready at ownership, a status line, a watchdog that the
-//! defender's rounds feed, and more time while stopping.
+//! Service manager notifications (sd_notify): readiness on becoming the owner, a status line,
+//! watchdog pings on defence rounds, and a timeout extension while stopping.
 //!
-//! Without a service manager every call does nothing; one that does not listen is no reason to stop.
+//! Without a service manager, all calls are no-ops. Failures to notify are ignored.
 
 use sd_notify::NotifyState;
 use std::time::Duration;
@@ -12,31 +12,31 @@ pub(super) struct ServiceManager {
 }
 
 impl ServiceManager {
-    /// The one that started us.
+    /// Detects the service manager that started this process.
     pub(super) fn of_environment() -> Self {
         Self {
             watchdog: sd_notify::watchdog_enabled().is_some(),
         }
     }
 
-    /// The disk is ours, and whatever it cannot fence may start.
+    /// Reports readiness: this node owns the disk and may start work that the disk cannot fence.
     pub(super) fn ready(&self) {
         tell(&[NotifyState::Ready]);
     }
 
-    /// What `systemctl status` shows.
+    /// Sets the text that `systemctl status` shows.
     pub(super) fn status(&self, words: &str) {
         tell(&[NotifyState::Status(words)]);
     }
 
-    /// A round was clean.
+    /// Pings the watchdog after a clean round.
     pub(super) fn defended(&self) {
         if self.watchdog {
             tell(&[NotifyState::Watchdog]);
         }
     }
 
-    /// It stops, which may take that long.
+    /// Reports that the process is stopping, which may take up to `at_most`.
     pub(super) fn stopping(&self, at_most: Duration) {
         let micros = u32::try_from(at_most.as_micros()).unwrap_or(u32::MAX);
         tell(&[

@@ -1,4 +1,4 @@
-//! From what the arbiter tells to what is printed.
+//! Converts the arbiter's notices to printable events.
 
 use super::record::{Holder, Registration, What, codes, ms, text};
 use quorum::arbiter::{Happening, Notice, SerialNotice, Stall};
@@ -6,7 +6,7 @@ use quorum_core::Instant;
 use quorum_core::arbitration::{BarrierKind, ClusterTag, Event, KeyParts, Refused, Stopped};
 use scsi::reservation::{self, Key};
 
-/// Puts a notice of the arbiter of `cluster` into a value to print.
+/// Converts a notice from the arbiter of `cluster` to an event.
 pub(super) fn what(notice: &Notice, cluster: ClusterTag) -> What {
     match &notice.what {
         Happening::Arbitration(event) => arbitration(event, notice.at, cluster),
@@ -171,7 +171,7 @@ fn holder(held: &reservation::Reservation, cluster: ClusterTag) -> Holder {
     }
 }
 
-/// Whose key this is, if it is one of our cluster.
+/// Returns the key's node number, if the key belongs to `cluster`.
 fn node_of(key: Key, cluster: ClusterTag) -> Option<u8> {
     let parts = KeyParts::decode(key).filter(|parts| parts.cluster == cluster);
     parts.map(|parts| parts.node.0)
@@ -187,7 +187,7 @@ const fn barrier(kind: BarrierKind) -> &'static str {
     }
 }
 
-/// Why the arbitration stands still.
+/// Builds the event that explains why the arbitration stopped.
 pub(super) fn stopped(why: &Stopped, cluster: ClusterTag) -> What {
     let (reason, words, held) = match why {
         Stopped::NotTaken { holder } => (
@@ -235,7 +235,7 @@ pub(super) fn stopped(why: &Stopped, cluster: ClusterTag) -> What {
     }
 }
 
-/// Why the machine does not contend at all.
+/// Describes why the state machine refuses to contend.
 pub(super) fn refusal(refused: &Refused) -> String {
     match refused {
         Refused::Foreign { registrations } => {
@@ -301,7 +301,8 @@ fn stalled(stall: Stall) -> What {
     }
 }
 
-/// The disk was lost behind the mark of a hand-over: to whoever had read it, or to silence.
+/// Builds the stop event for a disk that was lost after the hand-over mark, because another node
+/// read the mark or the disk stopped responding.
 pub(super) fn handed_over(lost: &Stopped, cluster: ClusterTag) -> What {
     let (words, held) = match lost {
         Stopped::Deposed { holder } => {

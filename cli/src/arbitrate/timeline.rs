@@ -11,13 +11,13 @@ use anstyle::Style;
 use serde_json::Value;
 use std::io::{self, Write};
 
-/// A record, and the point that its offset counts from.
+/// A record with the start time of its timeline.
 pub(crate) struct Line<'a> {
-    /// What happened.
+    /// The event to print.
     pub(crate) record: &'a Record,
     /// The start of the timeline, on CLOCK_BOOTTIME.
     pub(crate) began_ns: u64,
-    /// Whose event it is, where several share a timeline.
+    /// The label of the event's source, if several sources share a timeline.
     pub(crate) who: Option<(&'a str, Style)>,
 }
 
@@ -49,7 +49,7 @@ impl Report for Line<'_> {
     }
 }
 
-/// `1.234s` since the beginning.
+/// Formats the time since `began_ns` as `1.234s`.
 pub(crate) fn offset(at_ns: u64, began_ns: u64) -> String {
     let ms = at_ns.saturating_sub(began_ns) / 1_000_000;
     format!("{}.{:03}s", ms / 1000, ms % 1000)

@@ -1,4 +1,4 @@
-//! `qctl bench arbitration`: taking a free disk, handing it over, and what it costs to keep it.
+//! `qctl bench arbitration`: measures taking a free disk, handing it over, and defending it.
 
 use super::field::Field;
 use super::series::{PARKED_TOLD, Sample, Series};
@@ -16,10 +16,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The name of a hand-over by parking of which nobody is told.
+/// Series name for a hand-over by parking in which the other nodes are not notified.
 const PARKED: &str = "parked";
 
-/// A defender's cost is looked at this often.
+/// Interval between samples of the defender's resource usage.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// `qctl bench arbitration`.
@@ -43,19 +43,19 @@ Ends with 36 if the owner was deposed.")]
 pub(super) struct Args {
     #[command(flatten)]
     contended: Contended,
-    /// How many takes, and how many hand-overs
+    /// Number of takes, and of hand-overs
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     runs: u32,
-    /// How long the owner is watched while it defends
+    /// How long to measure the owner while it defends
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = crate::args::duration)]
     defend: Duration,
-    /// Keep every CPU busy while it defends
+    /// Keep every CPU busy while the owner defends
     #[arg(long)]
     load: bool,
 }
 
 impl Args {
-    /// Runs it.
+    /// Runs the benchmark.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let mut contest = Contest::new();
         let Some(begun) = self.contended.begin("arbitration", context)? else {
@@ -78,7 +78,7 @@ impl Args {
         };
         bench.takes(&mut Field::new(&mut contest, &site, &without_log), context)?;
         match &with_log {
-            // The mark is read by who holds a key; under SPC-2 nobody does.
+            // Only a node with a registered key reads the mark, and SPC-2 has no keys.
             Some(terms) if without_log.mode == "pr" => {
                 bench.parking(&mut Field::new(&mut contest, &site, terms), context)?;
             }
@@ -106,7 +106,7 @@ impl Args {
 struct Bench<'a> {
     args: &'a Args,
     lateness: Duration,
-    /// Contenders repeat themselves this often.
+    /// The period of the contenders' challenge cycle.
     cycle: Duration,
     witness: Witness,
     series: Vec<Series>,
@@ -114,7 +114,7 @@ struct Bench<'a> {
 }
 
 impl Bench<'_> {
-    /// One contender takes a free disk, again and again.
+    /// Measures a single contender repeatedly taking a free disk.
     fn takes(&mut self, field: &mut Field<'_>, context: &mut Context) -> Result<(), Failure> {
         let mut held = Series::new("take: held", "ms");
         let mut beyond = Series::new("take: beyond the wait", "ms");
@@ -145,8 +145,8 @@ impl Bench<'_> {
         Ok(())
     }
 
-    /// The owner parks, the next one takes: with and without a word from whoever asked it to. Those who wait look for
-    /// the mark by themselves, ten times in a defend interval.
+    /// Measures hand-overs by parking, with and without notifying the waiting nodes. Those nodes
+    /// also poll for the mark ten times per defend interval.
     fn parking(&mut self, field: &mut Field<'_>, context: &mut Context) -> Result<(), Failure> {
         for node in 1..=self.args.contended.contenders {
             field.start(node, false)?;
@@ -197,7 +197,7 @@ impl Bench<'_> {
         field.stop_all(Some(owner))
     }
 
-    /// The owner gives back, the next one takes; the last one defends.
+    /// Measures hand-overs by release, and then the last owner's defence.
     fn contest(&mut self, field: &mut Field<'_>, context: &mut Context) -> Result<(), Failure> {
         for node in 1..=self.args.contended.contenders {
             field.start(node, false)?;
@@ -300,7 +300,7 @@ impl Bench<'_> {
     }
 }
 
-/// When a node's present process began to arbitrate.
+/// Returns when the node's current process started to arbitrate.
 fn began(field: &Field<'_>, node: u8) -> Option<u64> {
     let began = field
         .told(node, 0)
@@ -316,12 +316,12 @@ fn untold() -> Failure {
     )
 }
 
-/// How long all threads of a process have been on a CPU.
+/// Returns the total CPU time of all threads of a process.
 fn on_cpu(pid: u32) -> Option<Duration> {
     let mut nanoseconds = 0;
     for thread in std::fs::read_dir(format!("/proc/{pid}/task")).ok()? {
         let stat = thread.ok()?.path().join("schedstat");
-        // A thread may end meanwhile.
+        // The thread may have exited in the meantime.
         let text = std::fs::read_to_string(stat).unwrap_or_default();
         let first = text.split(' ').next().and_then(|word| word.parse().ok());
         nanoseconds += first.unwrap_or(0);

@@ -1,25 +1,25 @@
-//! What stands beside every figure: the target, the kernel, the load, the times in force.
+//! The conditions reported with every result: the target, the kernel, the load and the timings.
 
 use quorum_core::times::Times;
 use scsi::disk::Identity;
 use serde::{Deserialize, Serialize};
 
-/// The conditions of a bench.
+/// The conditions under which a benchmark ran.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Conditions {
-    /// The disk, as it was named.
+    /// The disk, as the user named it.
     pub(super) disk: String,
-    /// How commands travel.
+    /// The transport to the disk.
     pub(super) way: String,
     /// The target's vendor.
     pub(super) vendor: Option<String>,
     /// The target's model.
     pub(super) model: Option<String>,
-    /// Its revision.
+    /// The target's revision.
     pub(super) revision: Option<String>,
-    /// Its world-wide name.
+    /// The disk's world-wide name.
     pub(super) wwid: Option<String>,
-    /// This program.
+    /// The version of `qctl`.
     pub(super) qctl: String,
     /// The kernel's release.
     pub(super) kernel: String,
@@ -29,33 +29,33 @@ pub(super) struct Conditions {
     pub(super) load_start: [f64; 3],
     /// The load averages at the end.
     pub(super) load_end: [f64; 3],
-    /// The contest; none where nobody contends.
+    /// The arbitration parameters, or `None` if the benchmark has no contenders.
     pub(super) contest: Option<Rules>,
 }
 
-/// What the contenders go by.
+/// The contenders' arbitration parameters.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Rules {
     /// `pr` or `scsi2`.
     pub(super) mode: String,
     /// The profile's name.
     pub(super) profile: String,
-    /// How many contend.
+    /// Number of contenders.
     pub(super) contenders: u8,
-    /// d: between two defence rounds.
+    /// d: the interval between defence rounds.
     pub(super) defend_interval_ms: f64,
     /// w: the challenge wait.
     pub(super) challenge_wait_ms: f64,
-    /// g: from `Held` to `Owner`.
+    /// g: the time from `Held` to `Owner`.
     pub(super) settle_ms: f64,
-    /// j: a run is late when this host's timers were later than this.
+    /// j: the timer delay on this host above which a run counts as late.
     pub(super) lateness_ms: f64,
-    /// What the solver promises: from the loss of the owner to the next `Owner`.
+    /// The solver's upper bound on the time from losing the owner to the next `Owner`.
     pub(super) takeover_at_most_ms: f64,
 }
 
 impl Rules {
-    /// The rules of these times.
+    /// Builds the parameters from `times`.
     pub(super) fn of(mode: &str, profile: &str, contenders: u8, times: &Times) -> Self {
         let ms = crate::arbitrate::record::ms;
         Self {
@@ -72,7 +72,7 @@ impl Rules {
 }
 
 impl Conditions {
-    /// The conditions now.
+    /// Captures the current conditions.
     pub(super) fn now(disk: &str, way: &str, identity: &Identity, contest: Option<Rules>) -> Self {
         let load = load();
         Self {
@@ -91,12 +91,12 @@ impl Conditions {
         }
     }
 
-    /// The bench is over.
+    /// Records the load at the end of the benchmark.
     pub(super) fn end(&mut self) {
         self.load_end = load();
     }
 
-    /// For people: one line.
+    /// Describes the conditions in one line.
     pub(super) fn words(&self) -> String {
         let name = |part: &Option<String>| part.clone().unwrap_or_default().trim().to_owned();
         let contest = self.contest.as_ref().map_or_else(String::new, |rules| {
@@ -117,7 +117,7 @@ impl Conditions {
     }
 }
 
-/// The load averages over 1, 5 and 15 minutes.
+/// Returns the load averages over 1, 5 and 15 minutes.
 fn load() -> [f64; 3] {
     let text = line("/proc/loadavg");
     let mut words = text.split(' ').map(|word| word.parse().unwrap_or(0.0));

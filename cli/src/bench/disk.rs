@@ -1,4 +1,4 @@
-//! `qctl bench disk`: round trips of single commands, one after the other. Sends reads only.
+//! `qctl bench disk`: measures round trips of sequential commands. Sends only reads.
 
 use super::conditions::Conditions;
 use super::series::Series;
@@ -17,13 +17,13 @@ use scsi::wire::status::Status;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// A sample is late when this host's timers were later than this meanwhile.
+/// The timer delay on this host above which a sample counts as late.
 const LATENESS: Duration = Duration::from_millis(1);
 
-/// Room for any answer.
+/// Buffer size that fits any response.
 const ANSWER_BYTES: u16 = 4096;
 
-/// How often a command meets an attention before it is given up.
+/// Maximum number of attempts for a command that keeps getting unit attentions.
 const ATTENTIONS_MAX: usize = 8;
 
 /// `qctl bench disk`.
@@ -36,16 +36,16 @@ pub(super) struct Args {
     /// The disk
     #[arg(value_name = "DISK")]
     disk: Option<String>,
-    /// How often each command is sent
+    /// Number of times to send each command
     #[arg(long, value_name = "N", default_value_t = 2000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     runs: u32,
-    /// Write a page with plots there
+    /// Write an HTML page with plots to this file
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
 }
 
 impl Args {
-    /// Runs it.
+    /// Runs the benchmark.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         report::refuse_unwritable(self.html.as_deref())?;
         let disks: Vec<String> = self.disk.clone().into_iter().collect();
@@ -72,7 +72,7 @@ impl Args {
         end(&outcome, self.html.as_deref(), context)
     }
 
-    /// Every command once, then again: whatever disturbs this host disturbs all of them alike.
+    /// Measures the commands in rotation, so that noise on this host affects all of them equally.
     fn commands(&self, session: &mut Session, witness: &Witness, outcome: &mut Outcome) {
         let bound = session.bound();
         let Some(device) = session.disk.paths[0].device.as_mut() else {
@@ -122,7 +122,7 @@ impl Args {
         outcome.remarks.extend(refused);
     }
 
-    /// What a defence round asks.
+    /// Measures the state read of a defence round.
     fn verbs(&self, session: &mut Session, witness: &Witness, outcome: &mut Outcome) {
         let verb = Verb::ReadState;
         let mut series = Series::new("the state, as a defence round reads it", "us");
@@ -147,7 +147,7 @@ impl Args {
     }
 }
 
-/// Name, command, and how many bytes it brings.
+/// Returns the commands to measure, as (name, command, response size in bytes).
 fn commands(block: u32) -> Vec<(&'static str, Command, usize)> {
     let answer = usize::from(ANSWER_BYTES);
     let pr_in = |action| Command::PersistentReserveIn {
@@ -177,7 +177,7 @@ fn commands(block: u32) -> Vec<(&'static str, Command, usize)> {
             answer,
         ),
         ("READ of one block", read(Access::default()), block as usize),
-        // LIO refuses it unless it is told otherwise.
+        // LIO rejects FUA unless it is configured to accept it.
         ("READ of one block, FUA", read(Access::FUA), block as usize),
     ]
 }

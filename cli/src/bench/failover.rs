@@ -1,7 +1,8 @@
-//! `qctl bench failover`: an owner is lost, and how long it takes until there is another.
+//! `qctl bench failover`: measures how long it takes to replace a failed owner.
 //!
-//! One contest for each cause. In each run the present owner is struck at a moment that is spread evenly over
-//! the contenders' cycle, the next owner is awaited, and a new process takes the struck node's place.
+//! Each cause of failure has its own contest. A run injects the fault into the current owner, waits
+//! for the next owner, and restarts the failed node. The injection times are spread evenly over the
+//! contenders' cycle.
 
 use super::field::{Field, stood_down};
 use super::proxy::Proxy;
@@ -40,22 +41,22 @@ profile.")]
 pub(super) struct Args {
     #[command(flatten)]
     contended: Contended,
-    /// How often an owner is lost in each way
+    /// Number of failovers for each cause
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     runs: u32,
-    /// How it is lost; may be repeated. Without it, in every way
+    /// How the owner fails; may be repeated. By default, all causes are measured
     #[arg(long, value_enum)]
     cause: Vec<Cause>,
 }
 
-/// How an owner is lost.
+/// How an owner fails.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 enum Cause {
     /// SIGKILL
     Killed,
     /// SIGSTOP, and SIGCONT after the takeover
     Stopped,
-    /// Its network passes nothing any more
+    /// The owner's network drops all traffic
     CutOff,
 }
 
@@ -71,7 +72,7 @@ impl Cause {
     }
 }
 
-/// What is measured in a run.
+/// The measurements for one cause.
 struct Measured {
     held: Series,
     owner: Series,
@@ -79,7 +80,7 @@ struct Measured {
 }
 
 impl Args {
-    /// Runs it.
+    /// Runs the benchmark.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let mut contest = Contest::new();
         let Some(begun) = self.contended.begin("failover", context)? else {
@@ -124,7 +125,7 @@ impl Args {
                 .extend([measured.held, measured.owner, measured.beyond]);
         }
         if terms.has_log {
-            // The last owner has parked: the disk is held still.
+            // The last owner has parked, so the disk is still held.
             Field::new(&mut contest, &site, &without_log).leave_it_free()?;
         }
         outcome.peers = peer::figures(
@@ -155,9 +156,9 @@ impl Args {
 
 struct Bench {
     contenders: u8,
-    /// Contenders repeat themselves this often.
+    /// The period of the contenders' challenge cycle.
     cycle: Duration,
-    /// A run is late when the host's timers were later than this.
+    /// The timer delay on this host above which a run counts as late.
     lateness: Duration,
     witness: Witness,
     undisturbed: Check,
@@ -249,7 +250,7 @@ impl Bench {
         Ok(measured)
     }
 
-    /// What the struck owner does when it can do something again.
+    /// Checks how the deposed owner behaves once it can run again.
     fn aftermath(
         &mut self,
         field: &mut Field<'_>,
@@ -264,7 +265,7 @@ impl Bench {
                 return Ok(());
             }
             Cause::Stopped => field.signal(loser, Signal::SIGCONT),
-            // A round that was under way may still have been answered.
+            // A round that was in flight may still have completed.
             Cause::CutOff => lost_ns + 5_000_000,
         };
         let code = field.until_ended(loser)?;
@@ -288,7 +289,7 @@ impl Bench {
     }
 }
 
-/// A network for each contender, that can be cut.
+/// Starts a proxy for each contender, so that its network can be cut.
 fn proxies(site: &Site, contenders: u8) -> Result<Option<BTreeMap<u8, Proxy>>, Failure> {
     let mut proxies = BTreeMap::new();
     for node in 1..=contenders {

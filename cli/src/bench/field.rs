@@ -1,6 +1,7 @@
-//! The contenders of a bench: started, struck, replaced, and heard.
+//! Starts, signals and replaces a benchmark's contenders, and collects their events.
 //!
-//! A node has one process at a time. What is heard is kept for as long as a takeover may need it.
+//! Each node has one process at a time. Events are kept as long as the analysis of a takeover may
+//! need them.
 
 use super::site::{CLUSTER, Site, interrupted};
 use super::told::Check;
@@ -13,50 +14,50 @@ use nix::sys::signal::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Nothing that is waited for takes as long, whatever the profile.
+/// Timeout for every wait, long enough for any profile.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// A contender was in the middle of a challenge for this long at most before an owner was lost.
+/// How long events are kept. A challenge starts at most this long before the owner is lost.
 const MEMORY_NS: u64 = 60_000_000_000;
 
-/// How long lines of two pipes of one process may be apart.
+/// Maximum skew between lines on two pipes of the same process.
 const SETTLE: Duration = Duration::from_millis(40);
 
-/// What every contender is started with.
+/// The options shared by all contenders.
 pub(super) struct Terms {
     pub(super) mode: &'static str,
     pub(super) profile: &'static str,
     pub(super) options: Vec<String>,
-    /// They have a quorum log.
+    /// Whether the contenders use a quorum log.
     pub(super) has_log: bool,
 }
 
 /// How many commands a contender has sent.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Counted {
-    /// Of all kinds, resets too.
+    /// Number of commands of any kind, including resets.
     pub(super) all: u32,
-    /// TEST UNIT READY.
+    /// Number of TEST UNIT READY commands.
     pub(super) polls: u32,
 }
 
-/// The contenders.
+/// The running contenders and their events.
 pub(super) struct Field<'a> {
     contest: &'a mut Contest,
     site: &'a Site,
     terms: &'a Terms,
-    /// Other names of the disk than the site's.
+    /// Per-node overrides of the disk's name.
     names: BTreeMap<u8, String>,
     nodes: BTreeMap<u8, Contender>,
-    /// What was heard, in order.
+    /// The received events, in order.
     pub(super) records: Vec<Record>,
     sent: BTreeMap<u8, Counted>,
-    /// Processes that print nothing more, by their life.
+    /// The incarnations of the processes whose output has closed.
     silent: BTreeSet<u32>,
 }
 
 impl<'a> Field<'a> {
-    /// Nobody yet.
+    /// Creates an empty pool.
     pub(super) fn new(contest: &'a mut Contest, site: &'a Site, terms: &'a Terms) -> Self {
         Self {
             contest,
@@ -70,7 +71,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// From its next start on this node names the disk so.
+    /// Sets the disk name that `node` uses from its next start.
     pub(super) fn rename(&mut self, node: u8, name: String) {
         self.names.insert(node, name);
     }
@@ -105,7 +106,7 @@ impl<'a> Field<'a> {
         Ok(())
     }
 
-    /// Sends a signal; the moment before.
+    /// Sends a signal, and returns the time just before it was sent.
     pub(super) fn signal(&self, node: u8, signal: Signal) -> u64 {
         let at_ns = clock::now().monotonic_ns;
         if let Some(contender) = self.nodes.get(&node) {
@@ -114,17 +115,17 @@ impl<'a> Field<'a> {
         at_ns
     }
 
-    /// A node's process.
+    /// Returns a node's process ID.
     pub(super) fn pid(&self, node: u8) -> Option<u32> {
         self.nodes.get(&node).map(Contender::pid)
     }
 
-    /// Hears a node to its end: its exit code.
+    /// Waits for a node's process to exit and returns its exit code.
     pub(super) fn until_ended(&mut self, node: u8) -> Result<Option<i32>, Failure> {
         let Some(life) = self.nodes.get(&node).map(Contender::life) else {
             return Ok(None);
         };
-        // It may have been heard while something else was waited for.
+        // The exit may already have been seen during another wait.
         if !self.silent.remove(&life) {
             self.hear("a contender to end", |heard| {
                 matches!(heard, Heard::Silent(ended) if *ended == life).then_some(())
@@ -135,20 +136,20 @@ impl<'a> Field<'a> {
         Ok(ended.and_then(|mut contender| contender.wait()))
     }
 
-    /// Asks a node to stop, and hears it to its end.
+    /// Sends SIGTERM to a node and waits for it to exit.
     pub(super) fn stop(&mut self, node: u8) -> Result<Option<i32>, Failure> {
         self.signal(node, Signal::SIGTERM);
         self.until_ended(node)
     }
 
-    /// Takes a disk that the last owner has parked, and gives it back.
+    /// Takes a disk that the last owner has parked, and releases it.
     pub(super) fn leave_it_free(&mut self) -> Result<(), Failure> {
         self.start(1, false)?;
         self.until_owner_but(None)?;
         self.stop(1).map(|_code| ())
     }
 
-    /// Those who wait first, then the owner: nobody takes the disk once more.
+    /// Stops the waiting nodes before the owner, so that none of them takes the disk.
     pub(super) fn stop_all(&mut self, owner: Option<u8>) -> Result<(), Failure> {
         let waiting: Vec<u8> = self
             .nodes
@@ -162,7 +163,7 @@ impl<'a> Field<'a> {
         Ok(())
     }
 
-    /// Hears until another than this node is the owner: who.
+    /// Waits until a node other than `not` becomes the owner, and returns that node.
     pub(super) fn until_owner_but(&mut self, not: Option<u8>) -> Result<u8, Failure> {
         self.hear("an owner", |heard| {
             let record = event(heard)?;
@@ -171,8 +172,8 @@ impl<'a> Field<'a> {
         })
     }
 
-    /// Hears until another than this node has become the owner since, and has claimed the log where there is one: a
-    /// service starts then. Who.
+    /// Waits until a node other than `not` has become the owner since `since_ns` and has claimed
+    /// the log, if any. A service would start at that point. Returns the node.
     pub(super) fn until_ready(&mut self, not: Option<u8>, since_ns: u64) -> Result<u8, Failure> {
         // One deadline for the whole wait: an owner reports every round of its defence.
         let end = clock::since_boot() + PATIENCE;
@@ -194,14 +195,15 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Tells everybody but this node that the disk was handed over.
+    /// Notifies every node except `by` of a hand-over.
     pub(super) fn tell_of_hand_over(&self, by: u8) {
         for (_, contender) in self.nodes.iter().filter(|(node, _)| **node != by) {
             contender.signal(Signal::SIGUSR1);
         }
     }
 
-    /// Hears until this owner has sent the mark of a hand-over; false when it has lost the disk instead.
+    /// Waits until the owner `node` has sent the hand-over mark. Returns false if it lost the disk
+    /// instead.
     pub(super) fn until_parked(&mut self, node: u8) -> Result<bool, Failure> {
         self.hear("the owner to park", |heard| {
             let record = event(heard)?;
@@ -212,13 +214,13 @@ impl<'a> Field<'a> {
         })
     }
 
-    /// How this owner has lost the disk since, if it has.
+    /// Returns the event with which `node` lost the disk since `since_ns`, if any.
     pub(super) fn loss(&self, node: u8, since_ns: u64) -> Option<&Record> {
         self.told(node, since_ns)
             .find(|record| matches!(record.what, What::Fenced { .. } | What::Stopped { .. }))
     }
 
-    /// Hears until this node holds the disk.
+    /// Waits until `node` holds the disk.
     pub(super) fn until_held(&mut self, node: u8) -> Result<(), Failure> {
         self.hear("the disk to be held", |heard| {
             let record = event(heard)?;
@@ -226,7 +228,7 @@ impl<'a> Field<'a> {
         })
     }
 
-    /// Who became the owner after that time, if anybody did.
+    /// Returns the last node that became the owner after `after_ns`, if any.
     pub(super) fn owner_since(&self, after_ns: u64) -> Option<u8> {
         let mut owners = self.records.iter().filter(|record| {
             record.monotonic_ns > after_ns && matches!(record.what, What::Owner { .. })
@@ -234,7 +236,7 @@ impl<'a> Field<'a> {
         owners.next_back().map(|record| record.node)
     }
 
-    /// Hears until this node waits for a holder to defend.
+    /// Waits until `node` has challenged the holder.
     pub(super) fn until_contending(&mut self, node: u8) -> Result<(), Failure> {
         self.hear("a contender to wait", |heard| {
             let record = event(heard)?;
@@ -243,7 +245,7 @@ impl<'a> Field<'a> {
         })
     }
 
-    /// Hears what comes for a while.
+    /// Collects events for `span`.
     pub(super) fn listen(&mut self, span: Duration) -> Result<(), Failure> {
         let end = clock::since_boot() + span;
         loop {
@@ -257,20 +259,21 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// How many commands a node has sent since it was started; all that it had sent before it told last.
+    /// Returns the number of commands that `node` has sent since its start, including all that
+    /// preceded its latest event.
     pub(super) fn sent(&mut self, node: u8) -> Result<Counted, Failure> {
         self.listen(SETTLE)?;
         Ok(self.sent.get(&node).copied().unwrap_or_default())
     }
 
-    /// What this node has told after that time.
+    /// Returns the events of `node` since `after_ns`.
     pub(super) fn told(&self, node: u8, after_ns: u64) -> impl Iterator<Item = &Record> {
         self.records
             .iter()
             .filter(move |record| record.node == node && record.monotonic_ns >= after_ns)
     }
 
-    /// Forgets what no takeover can need any more.
+    /// Drops events that are too old to belong to any takeover.
     pub(super) fn forget(&mut self) {
         let before = clock::now().monotonic_ns.saturating_sub(MEMORY_NS);
         self.records.retain(|record| {
@@ -333,7 +336,8 @@ fn event(heard: &Heard) -> Option<&Record> {
     }
 }
 
-/// Whoever lost the disk did nothing as its owner after the next one was told that nobody else acts.
+/// Checks that a deposed node did not act as the owner after its successor took over, and that it
+/// exited with 106.
 pub(super) fn stood_down(
     check: &mut Check,
     field: &Field<'_>,

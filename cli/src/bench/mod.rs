@@ -1,20 +1,21 @@
-//! `qctl bench`: how long a disk takes, and how long arbitration on it takes, with what is needed to believe it.
+//! `qctl bench`: measures the latency of a disk and of arbitration on it, and records the
+//! conditions needed to assess the results.
 //!
-//! | module | what it is |
+//! | module | contents |
 //! |---|---|
 //! | [`disk`] | round trips of single commands |
-//! | [`arbitration`] | take, hand-over, what a defender costs |
+//! | [`arbitration`] | takes, hand-overs, and the cost of defending |
 //! | [`failover`] | takeover with the owner killed, stopped, or cut off |
-//! | [`report`] | one page with plots, from the document that a bench printed |
-//! | [`site`] | the disk under test, and consent where it is a real one |
-//! | [`field`] | the contenders of a run |
-//! | [`proxy`] | a network that can be cut |
-//! | [`witness`] | how late this host's timers are: the doubt about every figure |
-//! | [`conditions`], [`series`], [`told`] | figures and what stands beside them, as values and as lines |
-//! | [`peer`] | other systems, beside or from stored figures |
+//! | [`report`] | an HTML page with plots, from a benchmark's JSON output |
+//! | [`test_disk`] | the disk under test, and confirmation if it is a real disk |
+//! | [`contender_pool`] | the contenders of a run |
+//! | [`proxy`] | a network link that can be cut |
+//! | [`timer_probe`] | this host's timer latency, which limits the accuracy of every result |
+//! | [`conditions`], [`series`], [`events`] | results and their context, as values and as text |
+//! | [`peer`] | other systems, measured here or from stored results |
 //!
-//! Rules: a late run is marked, kept and counted, never dropped; a percentile is printed only where there are
-//! samples enough for it; a safety check that fails ends the bench with 36.
+//! A late run is marked and counted, never dropped. A percentile is printed only if there are
+//! enough samples. If a safety check fails, the benchmark exits with 36.
 
 mod arbitration;
 mod conditions;
@@ -62,18 +63,18 @@ pub(crate) struct Args {
 
 #[derive(clap::Subcommand, Debug)]
 enum Verb {
-    /// Round trips of single commands; sends reads only
+    /// Measure round trips of single commands; sends only reads
     Disk(Box<disk::Args>),
-    /// Take, hand-over, and what a defender costs
+    /// Measure takes, hand-overs, and the cost of defending
     Arbitration(Box<arbitration::Args>),
-    /// Takeover: the owner is killed, stopped, cut off
+    /// Measure takeover when the owner is killed, stopped or cut off
     Failover(Box<failover::Args>),
-    /// A page with plots from what a bench printed with --json
+    /// Create an HTML page with plots from a benchmark's --json output
     Report(report::Args),
 }
 
 impl Args {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.verb {
             Verb::Disk(args) => args.run(context),
@@ -84,17 +85,17 @@ impl Args {
     }
 }
 
-/// What the benches with contenders understand.
+/// Arguments shared by the benchmarks that have contenders.
 #[derive(clap::Args, Debug)]
 struct Contended {
-    /// The disk; once for each contender where a name stands for one nexus (/dev/...)
+    /// The disk; give one name per contender if a name stands for a single nexus (/dev/...)
     #[arg(value_name = "DISK")]
     disks: Vec<String>,
-    /// How many contend
+    /// Number of contenders
     #[arg(long, value_name = "N", default_value_t = 3,
           value_parser = clap::value_parser!(u8).range(2..=16))]
     contenders: u8,
-    /// The times: classic, default or fast
+    /// The timing profile: classic, default or fast
     #[arg(long, default_value = "default")]
     profile: ProfileArg,
     /// The protocol
@@ -103,16 +104,17 @@ struct Contended {
     /// PREEMPT instead of PREEMPT AND ABORT, for targets that hang in the latter
     #[arg(long)]
     no_abort: bool,
-    /// Go on although the target forgets reservations at a power loss
+    /// Continue even if the target loses reservations on power loss
     #[arg(long)]
     accept_no_aptpl: bool,
-    /// The quorum log that every contender claims, as `qctl arbitrate --log` names it. A disk that is served here has one
+    /// The quorum log that every contender claims, as for `qctl arbitrate --log`. The default
+    /// emulated disk already has one
     #[arg(long, value_name = "WHERE")]
     log: Option<String>,
-    /// Another system beside it: run here where it is installed and can be, else from stored figures
+    /// Compare with another system: run it here if possible, or else use stored results
     #[arg(long, value_enum)]
     peer: Vec<peer::Peer>,
-    /// Write a page with plots there
+    /// Write an HTML page with plots to this file
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
     #[command(flatten)]
@@ -135,7 +137,8 @@ impl Contended {
         Ok(self.profile.0.times(self.mode()?))
     }
 
-    /// The disk, and what the contenders go by; none when the plan was all that was wanted. It has begun then.
+    /// Opens the disk, prepares the contenders' options and reports the start. Returns `None` if
+    /// the user only asked for the plan.
     fn begin(&self, bench: &'static str, context: &mut Context) -> Result<Option<Begun>, Failure> {
         report::refuse_unwritable(self.html.as_deref())?;
         let Some(site) = Site::contended(self, context)? else {
@@ -186,22 +189,24 @@ impl Contended {
     }
 }
 
-/// A bench with contenders that has begun.
+/// The setup of a started benchmark with contenders.
 struct Begun {
     site: Site,
     times: Times,
     without_log: Terms,
-    /// None where no log is named, and none is there.
+    /// The options with a quorum log, or `None` if no log was given and the disk has no default
+    /// one.
     with_log: Option<Terms>,
     outcome: Outcome,
 }
 
-/// Evenly over a cycle, in an order that avoids every rhythm: multiples of the golden ratio.
+/// Returns the offset of `run` within a cycle. Multiples of the golden ratio spread the runs evenly
+/// without any periodic pattern.
 fn spread(run: u32) -> f64 {
     (f64::from(run) * 0.618_033_988_749_895).fract()
 }
 
-/// Prints the result, writes the page if one is wanted, and ends as the checks say.
+/// Prints the result, writes the HTML page if requested, and derives the exit code from the checks.
 fn end(result: &Outcome, html: Option<&Path>, context: &mut Context) -> Result<Exit, Failure> {
     context.output.event(result)?;
     if let Some(path) = html {

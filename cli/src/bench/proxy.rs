@@ -1,5 +1,6 @@
-//! A network between one initiator and its target that can be cut: while it is cut nothing passes, and nobody
-//! is told. Connections that were there when it was cut are gone when it is whole again.
+//! A TCP proxy that simulates a network partition between an initiator and its target. While the
+//! link is cut, no data passes and neither side is notified. Healing the link closes the old
+//! connections.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -7,13 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
-/// How often a stopped pump looks whether the network is whole again.
+/// Interval at which a blocked forwarding thread checks whether the link has healed.
 const LOOK: Duration = Duration::from_millis(5);
 
 /// Large enough for any PDU that arbitration sends.
 const BUFFER_BYTES: usize = 64 * 1024;
 
-/// A network.
+/// A network link that can be cut.
 pub(super) struct Proxy {
     state: Arc<State>,
     url: String,
@@ -22,12 +23,13 @@ pub(super) struct Proxy {
 #[derive(Default)]
 struct State {
     cut: AtomicBool,
-    /// Connections of an earlier era are dead.
+    /// Incremented on each heal. Connections of an earlier generation are dead.
     era: AtomicU32,
 }
 
 impl Proxy {
-    /// Stands before the target of this URL. None when the URL names several portals or none.
+    /// Starts a proxy for the target of `url`. Returns `None` unless the URL has exactly one
+    /// portal.
     pub(super) fn start(url: &str) -> Option<io::Result<Self>> {
         let (portal, start, end) = portal(url)?;
         let portal = if portal.contains(':') && !portal.ends_with(']') {
@@ -55,24 +57,24 @@ impl Proxy {
         Ok(Self { state, url })
     }
 
-    /// What the initiator names the disk.
+    /// Returns the URL at which the initiator reaches the disk through the proxy.
     pub(super) fn url(&self) -> &str {
         &self.url
     }
 
-    /// From now on nothing passes.
+    /// Blocks all traffic.
     pub(super) fn cut(&self) {
         self.state.cut.store(true, Ordering::SeqCst);
     }
 
-    /// It is whole again, for new connections.
+    /// Restores the link for new connections.
     pub(super) fn heal(&self) {
         self.state.era.fetch_add(1, Ordering::SeqCst);
         self.state.cut.store(false, Ordering::SeqCst);
     }
 }
 
-/// The portal of a URL, and where it stands in it.
+/// Returns the portal of a URL, with its start and end offsets.
 fn portal(url: &str) -> Option<(&str, usize, usize)> {
     let scheme = "iscsi://";
     let rest = url.strip_prefix(scheme)?;
@@ -102,7 +104,7 @@ fn pump(mut from: TcpStream, mut to: TcpStream, state: &State, era: u32) {
             Ok(0) | Err(_) => 0,
             Ok(length) => length,
         };
-        // An end, too, is only told while there is a network.
+        // While the link is cut, hold back EOF as well as data.
         while state.cut.load(Ordering::SeqCst) && state.era.load(Ordering::SeqCst) == era {
             std::thread::sleep(LOOK);
         }

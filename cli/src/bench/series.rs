@@ -1,38 +1,38 @@
-//! Figures of one kind: every sample, and what is said of all.
+//! A series of samples and its summary statistics.
 //!
-//! A percentile is a sample: the smallest one that so many are not above. It is given only where at least one
-//! sample lies beyond it, so that it is not the maximum under another name.
+//! Percentiles use the nearest-rank method, so each is an actual sample. A percentile is reported
+//! only if at least one sample ranks above it, because it would otherwise just repeat the maximum.
 
 use crate::contest::phases::Phases;
 use serde::{Deserialize, Serialize};
 
-/// The name of a hand-over by parking of which the next one is told.
+/// Series name for a hand-over by parking in which the next owner is notified.
 pub(super) const PARKED_TOLD: &str = "parked, and the next told";
 
-/// One figure.
+/// One measurement.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Sample {
-    /// In the series' unit.
+    /// The value, in the series' unit.
     pub(super) value: f64,
-    /// This host's timers were late meanwhile, by more than the times allow.
+    /// Whether this host's timers were later than the timings allow during the measurement.
     pub(super) late: bool,
-    /// Where it went, of a takeover.
+    /// The time spent in each phase, if the sample is a takeover.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub(super) phases: Option<Phases>,
 }
 
-/// Figures of one kind.
+/// The samples of one metric.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Series {
-    /// What was measured.
+    /// The name of the metric.
     pub(super) name: String,
-    /// `ms`, `us`, or what is counted.
+    /// `ms`, `us`, or the name of the counted item.
     pub(super) unit: String,
-    /// In the order in which they were measured.
+    /// The samples, in the order of measurement.
     pub(super) samples: Vec<Sample>,
 }
 
-/// A figure with as many digits as say something.
+/// Formats a value with a precision that suits its magnitude.
 pub(super) fn short(value: f64) -> String {
     if value.fract() == 0.0 && value.abs() < 1e6 || value.abs() >= 1000.0 {
         format!("{value:.0}")
@@ -43,11 +43,11 @@ pub(super) fn short(value: f64) -> String {
     }
 }
 
-/// What is said of a series.
+/// Summary statistics of a series.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub(super) struct Summary {
     pub(super) n: usize,
-    /// How many of them were late.
+    /// Number of late samples.
     pub(super) late: usize,
     pub(super) min: f64,
     pub(super) p50: f64,
@@ -57,7 +57,7 @@ pub(super) struct Summary {
 }
 
 impl Series {
-    /// An empty one.
+    /// Creates an empty series.
     pub(super) fn new(name: impl Into<String>, unit: impl Into<String>) -> Self {
         Self {
             name: name.into(),
@@ -66,7 +66,7 @@ impl Series {
         }
     }
 
-    /// One more.
+    /// Adds a sample.
     pub(super) fn push(&mut self, value: f64, late: bool) {
         self.samples.push(Sample {
             value,
@@ -75,7 +75,7 @@ impl Series {
         });
     }
 
-    /// What is said of it; nothing of nothing.
+    /// Returns the summary, or `None` if the series is empty.
     pub(super) fn summary(&self) -> Option<Summary> {
         let sorted = self.sorted();
         Some(Summary {
@@ -93,7 +93,7 @@ impl Series {
         })
     }
 
-    /// The values, from small to large.
+    /// Returns the values in ascending order.
     pub(super) fn sorted(&self) -> Vec<f64> {
         let mut values: Vec<f64> = self.samples.iter().map(|sample| sample.value).collect();
         values.sort_by(f64::total_cmp);
@@ -101,7 +101,7 @@ impl Series {
     }
 }
 
-/// The smallest value that so many thousandths of all are not above.
+/// Returns the nearest-rank percentile, given in thousandths.
 fn percentile(sorted: &[f64], thousandths: usize) -> Option<f64> {
     let rank = (sorted.len() * thousandths).div_ceil(1000).max(1);
     sorted.get(rank - 1).copied()

@@ -1,8 +1,8 @@
-//! The disk under test: one that is served here, an emulated one, or a real one with consent.
+//! The disk under test: locally served, emulated, or a real disk after confirmation.
 //!
-//! A bench registers, reserves, preempts and resets, and writes nothing to the medium. On a disk that is not
-//! emulated it therefore wants what every dangerous verb wants: it refuses one that this host uses or on which
-//! anybody is registered, and prints its plan until it is told `--yes`.
+//! A benchmark registers, reserves, preempts and resets, but does not write to the medium. On a
+//! real disk it therefore has the guards of every dangerous command: it refuses a disk that this
+//! host uses or that has registrations, and only prints its plan unless `--yes` is given.
 
 use super::Contended;
 use crate::Context;
@@ -23,38 +23,38 @@ use std::time::Duration;
 /// The contenders' cluster.
 pub(super) const CLUSTER: &str = "bench";
 
-/// Initiator names begin so, where none is given.
+/// The default prefix of initiator names.
 const INITIATOR: &str = "iqn.2026-01.local.qctl:bench";
 
-/// The bound on one command before the bench begins.
+/// Timeout for each command sent before the benchmark starts.
 const BOUND: Duration = Duration::from_secs(10);
 
 /// The disk under test.
 pub(super) struct Site {
-    /// As each contender names it.
+    /// The disk's name for each contender.
     names: Vec<String>,
     initiator: String,
-    /// How commands travel.
+    /// The transport to the disk.
     pub(super) way: Way,
-    /// What it is.
+    /// The disk's identity.
     pub(super) identity: Identity,
-    /// What was left out, and why.
+    /// Notes on what was omitted and why.
     pub(super) remarks: Vec<String>,
-    /// Its contenders are hosts of their own.
+    /// Whether each contender simulates a separate host.
     played: bool,
     folder: Folder,
-    /// Served here, with the folder of its files, which goes after it.
+    /// The local target and its directory, which is dropped after the target.
     served: Option<(Served, Folder)>,
 }
 
-/// A new disk with a quorum log on it. Its files are in memory if the log can be made there.
+/// Serves a new disk with a quorum log. Its files are in memory if the log can be created there.
 fn serve() -> Result<(Served, Folder), Failure> {
     let serve = |folder: Folder| Ok((Served::with_log(folder.path(), CLUSTER)?, folder));
     serve(Folder::in_memory("bench-disk")?).or_else(|_: Failure| serve(Folder::new("bench-disk")?))
 }
 
 impl Site {
-    /// A disk for these contenders; none when the plan was all that was wanted.
+    /// Opens the disk for the contenders. Returns `None` if the user only asked for the plan.
     pub(super) fn contended(
         args: &Contended,
         context: &mut Context,
@@ -68,7 +68,7 @@ impl Site {
         Ok(None)
     }
 
-    /// A disk that so many reach, each over a nexus of its own.
+    /// Opens a disk for `count` contenders, each with its own nexus.
     pub(super) fn open(
         disks: &[String],
         count: usize,
@@ -114,33 +114,33 @@ impl Site {
         Ok(site)
     }
 
-    /// What a person calls it.
+    /// Returns the disk's display name.
     pub(super) fn name(&self) -> &str {
         &self.names[0]
     }
 
-    /// As this node names it.
+    /// Returns the disk name that `node` uses.
     pub(super) fn name_of(&self, node: u8) -> &str {
         &self.names[usize::from(node - 1)]
     }
 
-    /// Where a quorum log is, as contenders name it, if there is one without being named.
+    /// Returns the contenders' default `--log` value, if the disk comes with a quorum log.
     pub(super) fn log(&self) -> Option<&'static str> {
         self.served.as_ref().map(|_| "disk")
     }
 
-    /// This node's iSCSI name.
+    /// Returns the iSCSI initiator name of `node`.
     pub(super) fn initiator_of(&self, node: u8) -> String {
         format!("{}-{node}", self.initiator)
     }
 
-    /// Where this node keeps its files, if it is a host of its own.
+    /// Returns the directory for the files of `node`, if it simulates a separate host.
     pub(super) fn files_of(&self, node: u8) -> Option<PathBuf> {
         self.played
             .then(|| self.folder.path().join(format!("host{node}")))
     }
 
-    /// The disk as nobody's contender.
+    /// Opens a session under an initiator name that no contender uses.
     pub(super) fn session(&self, context: &mut Context) -> Result<Session, Failure> {
         let arg = DiskArg {
             disk: self.name().to_owned(),
@@ -153,13 +153,13 @@ impl Site {
         session
     }
 
-    /// Nobody else can be hurt.
+    /// Returns whether the disk is emulated locally, so that no other host can be affected.
     const fn is_emulated_here(&self) -> bool {
         self.served.is_some() || matches!(self.way, Way::Emulated)
     }
 }
 
-/// One name, for so many contenders.
+/// Derives a disk name for each of `count` contenders from a single name.
 fn names_of(name: &str, count: usize) -> Result<Vec<String>, Failure> {
     if name.starts_with("iscsi://") {
         return Ok(vec![name.to_owned(); count]);
@@ -227,7 +227,7 @@ fn consented(
     args.consent.given(session, context, plan)
 }
 
-/// It was asked to stop.
+/// Returns the error for an interrupted benchmark.
 pub(super) fn interrupted() -> Failure {
     Failure::new(
         Exit::Command(130),

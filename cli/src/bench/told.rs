@@ -1,4 +1,4 @@
-//! What a bench says: that it begins, each run, and the outcome with everything in it.
+//! The events that a benchmark prints: its start, each run, and the complete outcome.
 
 use super::conditions::Conditions;
 use super::peer::Figure;
@@ -9,14 +9,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::io::{self, Write};
 
-/// The schema of all of it.
+/// The JSON schema name of all benchmark events.
 const SCHEMA: &str = "bench";
 
-/// The bench begins.
+/// The event for the start of a benchmark.
 pub(super) struct Began<'a> {
-    /// Which.
+    /// The benchmark's name.
     pub(super) bench: &'static str,
-    /// Under which conditions.
+    /// The conditions at the start.
     pub(super) conditions: &'a Conditions,
 }
 
@@ -42,21 +42,21 @@ impl Report for Began<'_> {
     }
 }
 
-/// A run is over.
+/// The event for a completed run.
 pub(super) struct Run<'a> {
-    /// What was done.
+    /// The measured operation.
     pub(super) name: &'a str,
-    /// Its number, from 1.
+    /// The run's number, starting at 1.
     pub(super) run: usize,
-    /// Of how many.
+    /// Total number of runs.
     pub(super) of: usize,
-    /// What it took.
+    /// The measured value.
     pub(super) value: f64,
-    /// In this unit.
+    /// The unit of `value`.
     pub(super) unit: &'static str,
-    /// How late this host's timers were meanwhile.
+    /// This host's worst timer delay during the run.
     pub(super) lateness_ms: f64,
-    /// That is too late to be counted as this host's normal.
+    /// Whether that delay is too long to count as normal for this host.
     pub(super) late: bool,
 }
 
@@ -94,21 +94,21 @@ impl Report for Run<'_> {
     }
 }
 
-/// Something that has to hold in every run.
+/// A property that must hold in every run.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Check {
-    /// What.
+    /// A description of the property.
     pub(super) name: String,
-    /// In how many runs it held.
+    /// Number of runs in which the property held.
     pub(super) passed: usize,
-    /// In how many it did not.
+    /// Number of runs that violated the property.
     pub(super) failed: usize,
-    /// What was seen first where it did not.
+    /// A description of the first violation.
     pub(super) seen: Option<String>,
 }
 
 impl Check {
-    /// One that was never tried.
+    /// Creates a check with no results.
     pub(super) fn new(name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -118,7 +118,7 @@ impl Check {
         }
     }
 
-    /// One more run.
+    /// Records the result of one run.
     pub(super) fn count(&mut self, held: Result<(), String>) {
         match held {
             Ok(()) => self.passed += 1,
@@ -130,30 +130,30 @@ impl Check {
     }
 }
 
-/// The outcome.
+/// The complete result of a benchmark.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Outcome {
-    /// Which bench.
+    /// The benchmark's name.
     pub(super) bench: String,
-    /// Under which conditions.
+    /// The conditions under which the benchmark ran.
     pub(super) conditions: Conditions,
-    /// The figures.
+    /// The measurements.
     pub(super) series: Vec<Series>,
-    /// What had to hold.
+    /// The safety checks.
     pub(super) checks: Vec<Check>,
-    /// Other systems.
+    /// Measurements of other systems.
     pub(super) peers: Vec<Figure>,
-    /// What was left out, and why.
+    /// Notes on what was omitted and why.
     pub(super) remarks: Vec<String>,
 }
 
 impl Outcome {
-    /// Did every check hold in every run?
+    /// Returns whether every check held in every run.
     pub(super) fn passed(&self) -> bool {
         self.checks.iter().all(|check| check.failed == 0)
     }
 
-    /// As a line of JSON has it.
+    /// Returns the outcome as a JSON event.
     pub(super) fn document(&self) -> Value {
         let mut value = serde_json::to_value(self).unwrap_or_default();
         for (place, series) in self.series.iter().enumerate() {

@@ -1,5 +1,5 @@
-//! A thread that does nothing but wake up at a fixed rate, and notes how late it was: how punctual this host
-//! was while something was measured.
+//! Measures this host's timer latency during a benchmark, with a thread that only wakes at a fixed
+//! rate and records how late it was.
 
 use super::series::Series;
 use crate::clock;
@@ -9,13 +9,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// Between two wake-ups.
+/// Interval between wake-ups.
 const PERIOD: Duration = Duration::from_millis(5);
 
-/// An hour of wake-ups; later ones are only in the maximum of their run.
+/// Maximum number of stored samples (one hour). Later ones count only towards their run's maximum.
 const SAMPLES_MAX: usize = 720_000;
 
-/// The witness.
+/// A handle to the probing thread.
 pub(crate) struct Witness {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
@@ -23,19 +23,19 @@ pub(crate) struct Witness {
 
 #[derive(Default)]
 struct Shared {
-    /// The worst lateness since it was last asked, in microseconds.
+    /// The worst delay since the last query, in microseconds.
     worst_us: AtomicU64,
     lateness_us: Mutex<Vec<u32>>,
     over: AtomicBool,
 }
 
 impl Witness {
-    /// It begins.
+    /// Starts the probe at normal priority.
     pub(crate) fn start() -> Self {
         Self::begin(false)
     }
 
-    /// As a defender's threads are: at real-time priority where this host lets it.
+    /// Starts the probe at real-time priority if the host allows it, like a defender's threads.
     pub(crate) fn as_a_defender() -> Self {
         Self::begin(true)
     }
@@ -55,12 +55,12 @@ impl Witness {
         }
     }
 
-    /// The worst lateness since this was last asked.
+    /// Returns the worst delay since the previous call.
     pub(crate) fn worst(&self) -> Duration {
         Duration::from_micros(self.shared.worst_us.swap(0, Ordering::Relaxed))
     }
 
-    /// All that it noted, as a series.
+    /// Returns all recorded delays as a series.
     pub(super) fn series(&self) -> Series {
         let noted = self.shared.lateness_us.lock();
         let noted = noted.unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,4 @@
-//! `qctl access`: the page and the HTTP interface for other machines, and the tokens that they need.
+//! `qctl access`: remote access to the console and the HTTP API, and the tokens that it requires.
 
 use super::change::Change;
 use super::host::{Host, LOOK_MAX};
@@ -32,15 +32,15 @@ pub(crate) struct Args {
 
 #[derive(clap::Subcommand, Debug)]
 enum Verb {
-    /// Make every node answer over HTTPS on its own address
+    /// Make every node serve HTTPS on its own address
     Open(Open),
-    /// Stop answering over HTTPS; the tokens are kept
+    /// Stop serving HTTPS; the tokens are kept
     Close(Close),
-    /// Make a token, and print it once
+    /// Create a token, and print it once
     Grant(Grant),
-    /// Where this node answers, and all tokens
+    /// List this node's URLs and all tokens
     List(Host),
-    /// End a token, with its sessions
+    /// Revoke a token and end its sessions
     Revoke(Revoke),
 }
 
@@ -50,13 +50,14 @@ Each node makes a certificate of its own, /etc/qctl/https.crt, unless you name
 one. Named files are read on every node, and again when they are renewed.
 Running the command again replaces all of these settings.")]
 struct Open {
-    /// Listen only in this network of the cluster; without it, on the addresses that the nodes use for each other
+    /// Listen only on this cluster network (default: the addresses that the nodes use for each
+    /// other)
     #[arg(long, value_name = "NETWORK")]
     network: Option<String>,
     /// The TCP port
     #[arg(long, default_value_t = OpenAccess::PORT, value_parser = clap::value_parser!(u16).range(1..))]
     port: u16,
-    /// Further host names that lead to the nodes, for their own certificates
+    /// Additional host names to include in the nodes' own certificates
     #[arg(
         long = "host",
         value_name = "NAME",
@@ -67,7 +68,7 @@ struct Open {
     /// The certificate chain in PEM, by its absolute path on every node
     #[arg(long, value_name = "FILE", requires = "key")]
     certificate: Option<String>,
-    /// Its private key in PEM
+    /// The certificate's private key in PEM
     #[arg(long, value_name = "FILE", requires = "certificate")]
     key: Option<String>,
     #[command(flatten)]
@@ -89,7 +90,7 @@ Rights:
 
 The token alone goes to standard output. The cluster keeps only its hash.")]
 struct Grant {
-    /// Whose token it is; the log and the events show this name
+    /// The token's name, shown in the log and in events
     name: String,
     /// look, operate or administer
     #[arg(long, value_name = "RIGHT")]
@@ -97,7 +98,7 @@ struct Grant {
     /// Operate only these groups
     #[arg(long = "group", value_name = "GROUP", value_delimiter = ',')]
     groups: Vec<String>,
-    /// Let it expire after this time, such as 90d; without it, it lasts until it is revoked
+    /// Expire the token after this time, such as 90d (default: valid until revoked)
     #[arg(long = "for", value_name = "DURATION", value_parser = crate::args::positive_duration)]
     span: Option<Duration>,
     #[command(flatten)]
@@ -113,7 +114,7 @@ struct Revoke {
 }
 
 impl Args {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.verb {
             Verb::Open(open) => open.run(context),

@@ -1,6 +1,7 @@
-//! `qctl cluster address`: one address for the cluster itself, which always leads to a living machine.
+//! `qctl cluster address`: a floating address for the cluster, which always reaches a live node.
 //!
-//! It is a group with nothing but an address. So it moves as every group does, and `qctl group` and `resource` work on it.
+//! The address is the only resource of an ordinary group, so it fails over like any group, and
+//! `qctl group` and `qctl resource` work on it.
 
 use super::change::Change;
 use super::resource::check;
@@ -8,10 +9,10 @@ use crate::Context;
 use crate::exit::{Exit, Failure};
 use quorum::service::requests::{CreateGroup, NewResource, SetResource, Settings};
 
-/// The group that has it.
+/// The name of the group that holds the address.
 const GROUP: &str = "cluster";
 
-/// As often as a group can move in six hours: this one is to be somewhere.
+/// The highest allowed limit on moves in six hours, because this group should always be online.
 const MOVES_MAX: &str = "60";
 
 /// `qctl cluster address`.
@@ -23,14 +24,14 @@ Examples:
   qctl group delete cluster --yes
       removes the address")]
 pub(super) struct Args {
-    /// The address and the length of its network's prefix, such as 10.0.0.9/24
+    /// The address with its prefix length, such as 10.0.0.9/24
     address: String,
     #[command(flatten)]
     change: Change,
 }
 
 impl Args {
-    /// Makes the group, or changes its address.
+    /// Creates the group, or changes its address.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let parameters = [("address".to_owned(), self.address.clone())];
         check("the cluster's address", "address", &parameters)?;

@@ -1,22 +1,23 @@
-//! What is wrong with a cluster in one line, and what to do about it: the first and the last lines of `qctl status`.
+//! The first and last lines of `qctl status`: a one-line summary of problems, and the next steps.
 
 use super::quorum_advice::{self, is_missed};
 use super::status::fault;
 use quorum::service::node::{Group, Status};
 
-/// So many groups are named. `qctl why` tells of all.
+/// Maximum number of groups named for each kind of problem. `qctl why` covers all of them.
 const GROUPS_MAX: usize = 3;
 
-/// What the service says of a machine that does without the quorum disk.
+/// The service's problem text for a machine that runs without the quorum disk.
 const WITHOUT_DISK: &str = "this machine runs without it";
 
-/// Of one that hears nobody.
+/// The service's problem text for a machine that cannot reach any other node.
 const CUT_OFF: &str = "no network leads to this machine";
 
-/// And of a group that no other node can run.
+/// The service's problem text for a group that no other node can run.
 const NOWHERE: &str = " has nowhere to go";
 
-/// What is wrong. Where that is much, groups are only named: each has a line of its own below.
+/// Summarises the problems. If there are several, groups are only named, because each has its own
+/// line below.
 pub(super) fn headline(status: &Status) -> String {
     let is_told_by = |problem: &str, group: &Group| {
         let why = problem.strip_prefix(group.name.as_str());
@@ -46,7 +47,7 @@ pub(super) fn headline(status: &Status) -> String {
     parts.join("; ")
 }
 
-/// The next steps, each on a line, what helps most first.
+/// Returns the next steps, one per line, most useful first.
 pub(super) fn next_steps(status: &Status) -> Vec<String> {
     let mut steps = Vec::new();
     if status.healthy {
@@ -116,7 +117,7 @@ pub(super) fn next_steps(status: &Status) -> Vec<String> {
             "qctl why {name}   (shows the cause). After fixing it: qctl resource clear {name}.{resource}"
         ));
     }
-    // Nodes that are off are named already.
+    // If nodes are offline, the steps above already name them.
     let all_are_on = steps.is_empty();
     let is_bound = |group: &&Group| {
         let problem = format!("{}{NOWHERE}", group.name);

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::time::Duration;
 
-/// A program and a URL have 30 seconds each.
+/// Timeout for an alert test, in which a program and a URL get 30 seconds each.
 const TESTED_WITHIN: Duration = Duration::from_secs(75);
 
 /// `qctl alert`.
@@ -33,15 +33,15 @@ pub(crate) struct Args {
 
 #[derive(clap::Subcommand, Debug)]
 enum Verb {
-    /// All alerts, with their settings
+    /// List all alerts with their settings
     List(Host),
-    /// Make an alert, or change it
+    /// Create or change an alert
     #[command(visible_aliases = ["add", "create"])]
     Set(Set),
     /// Remove an alert
     #[command(visible_alias = "delete")]
     Remove(Remove),
-    /// Send a test event; ends with 36 when it was not delivered
+    /// Send a test event; exits with 36 if it was not delivered
     Test(Test),
 }
 
@@ -66,9 +66,9 @@ struct Remove {
 
 #[derive(clap::Args, Debug)]
 struct Test {
-    /// The alert; all without it
+    /// The alert (default: all alerts)
     alert: Option<String>,
-    /// Send one from every node that is online, not only from this one
+    /// Send a test event from every online node, not only from this one
     #[arg(long)]
     all_nodes: bool,
     #[command(flatten)]
@@ -76,7 +76,7 @@ struct Test {
 }
 
 impl Args {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.verb {
             Verb::List(host) => {
@@ -125,7 +125,7 @@ impl Set {
     }
 }
 
-/// No message repeats a value: it may be the URL that is to stay secret.
+/// Validates a setting. Errors never include the value, which may be a secret URL.
 fn check(name: &str, value: &str) -> Result<(), Failure> {
     let is_path = value.is_empty() || value.starts_with('/');
     if name == "url" || name == "url_file" && !is_path {

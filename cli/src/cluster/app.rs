@@ -1,4 +1,5 @@
-//! `qctl app`: what a script that runs as a group can learn about itself, without a request.
+//! `qctl app`: lets a script that runs in a group read its own state without a request to the
+//! service.
 
 use super::host::Host;
 use crate::Context;
@@ -27,17 +28,18 @@ pub(crate) struct Args {
 
 #[derive(clap::Subcommand, Debug)]
 enum Verb {
-    /// Is the right to run still proved, and for how long? Ends with 36 if not
+    /// Print how long the right to run remains valid; exits with 36 if it is not valid
     Right {
-        /// It must last at least this long
+        /// Require the right to last at least this long
         #[arg(long = "for", value_name = "DURATION", value_parser = crate::args::duration)]
         span: Option<Duration>,
         #[command(flatten)]
         own: Own,
     },
-    /// Is the group about to be stopped here? Prints move, restart or stop; ends with 36 if not
+    /// Print move, restart or stop if the group is about to be stopped here; exits with 36
+    /// otherwise
     Notice {
-        /// Wait for it
+        /// Wait for a notice
         #[arg(long)]
         wait: bool,
         #[command(flatten)]
@@ -57,7 +59,7 @@ struct Own {
 }
 
 impl Args {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let (Verb::Right { own, .. } | Verb::Notice { own, .. } | Verb::Fence(own)) = &self.verb;
         let app = App::of_group(&own.host.places().run, &own.group)

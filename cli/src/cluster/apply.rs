@@ -1,6 +1,7 @@
 //! `qctl config export` and `qctl config apply`: the configuration as a file.
 //!
-//! The service reads the file and makes the plan. This sends the steps of that plan, and waits for the groups.
+//! The service parses the file and computes the plan. This module sends the plan's steps and waits
+//! for the groups.
 
 use super::change::Change;
 use super::dry_run::{Ending, OfFile, Planned};
@@ -20,10 +21,11 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// From one look at the groups to the next.
+/// Interval between polls of the groups.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Groups count as settled when they stay so for this long: a node's report of a restart may be on its way.
+/// How long groups must be stable to count as settled, because a node's report of a restart may
+/// still be in flight.
 const STEADY: Duration = Duration::from_millis(500);
 
 /// `qctl config export`.
@@ -148,7 +150,8 @@ impl Args {
         Ok(Exit::Done)
     }
 
-    /// Sends the steps. A step that has no answer when the owner fails is sent to the next owner by the service.
+    /// Sends the steps. If the owner fails before replying, the service resends the step to the
+    /// next owner.
     fn send(
         &self,
         context: &mut Context,
@@ -157,7 +160,8 @@ impl Args {
         until: Instant,
     ) -> Result<(), Failure> {
         let mut change = self.change.clone();
-        // The owner checks a position as for any other change. It checks each object against the plan in any case.
+        // Pass `--if` on only if it is a position, which the owner checks as for any other change.
+        // The owner always checks each object against the plan.
         change.only_at = change.only_at.filter(|at| *at == planned.plan.position);
         let reason = || format!("config apply {}", text_file::name(&self.file));
         change.reason.get_or_insert_with(reason);
@@ -191,7 +195,8 @@ impl Args {
 
 type Groups = BTreeMap<String, Group>;
 
-/// Waits until the groups of the plan have stopped or started, and reports the first one that has failed.
+/// Waits until the groups of the plan have stopped or started, and reports the first one that has
+/// failed.
 fn settle(
     context: &mut Context,
     host: &Host,
@@ -232,7 +237,7 @@ fn is_under_way(action: &Action, group: &Group) -> bool {
     }
 }
 
-/// Looks at the groups until there has been nothing to wait for during `steady`.
+/// Polls the groups until `waits_for` has returned `None` for the duration `steady`.
 fn wait(
     context: &mut Context,
     host: &Host,

@@ -1,4 +1,4 @@
-//! What every change may say, and how its outcome is told.
+//! The options shared by all changes, and the reporting of a change's outcome.
 
 use super::host::{Host, LOOK_MAX};
 use crate::Context;
@@ -11,15 +11,15 @@ use std::io::{self, IsTerminal, Write};
 use std::sync::mpsc;
 use std::time::Duration;
 
-/// So long a change may take before nobody waits for it any more.
+/// Default timeout for a change.
 const WAIT: Duration = Duration::from_secs(90);
 
-/// A person is told then what a change waits for…
+/// Delay before the user is shown what a change is waiting for.
 const SILENCE: Duration = Duration::from_secs(3);
-/// …and again so often.
+/// Interval between updates of the progress line.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// What every change may say.
+/// The options shared by all changes.
 #[derive(clap::Args, Clone, Debug)]
 #[command(next_help_heading = "This change")]
 pub(super) struct Change {
@@ -32,7 +32,7 @@ pub(super) struct Change {
     /// A reason to record in the log
     #[arg(long, value_name = "TEXT")]
     pub(super) reason: Option<String>,
-    /// Print what it would change, and which groups would stop and start; change nothing
+    /// Print what would change, and which groups would stop and start; change nothing
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -47,7 +47,7 @@ fn wait(text: &str) -> Result<Duration, String> {
 }
 
 impl Change {
-    /// Asks for it, and tells what has come of it.
+    /// Submits the change and prints its outcome.
     pub(super) fn make<R: Request<Answer = Changed> + Sync>(
         &self,
         context: &mut Context,
@@ -61,22 +61,23 @@ impl Change {
         Ok(Exit::Done)
     }
 
-    /// Is only its plan asked for? A command that does more than [`Self::make`] has to check this first.
+    /// Returns whether only the plan was requested. A command that does more than [`Self::make`]
+    /// must check this first.
     pub(super) const fn is_dry_run(&self) -> bool {
         self.dry_run
     }
 
-    /// The longest time that it may take.
+    /// Returns the timeout for the change.
     pub(super) fn within(&self) -> Duration {
         self.wait.filter(|wait| !wait.is_zero()).unwrap_or(WAIT)
     }
 
-    /// Does somebody wait for it?
+    /// Returns whether the command waits for the change to take effect.
     pub(super) fn is_patient(&self) -> bool {
         self.wait != Some(Duration::ZERO)
     }
 
-    /// Asks for it, and waits.
+    /// Submits the change and waits for the reply.
     pub(super) fn ask<R: Request<Answer = Changed> + Sync>(
         &self,
         context: &mut Context,

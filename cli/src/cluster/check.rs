@@ -1,4 +1,4 @@
-//! `qctl cluster check`: is everything in place for the day when a node fails?
+//! `qctl cluster check`: verifies that the cluster is ready for a node failure.
 
 use super::host::Host;
 use crate::Context;
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::time::Duration;
 
-/// A node whose disk hangs says so after some seconds.
+/// Timeout for the check. A node needs several seconds to report a hung disk.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(20);
 
 /// `qctl cluster check`.
@@ -26,7 +26,7 @@ pub(super) struct Args {
 }
 
 impl Args {
-    /// Prints what every node has found.
+    /// Prints every node's findings.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         context.output.progress("every node looks at itself");
         let check = self.host.ask(&GetCheck::default(), ANSWERS_WITHIN);

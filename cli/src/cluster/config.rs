@@ -1,4 +1,4 @@
-//! `qctl config`: the cluster's database, key by key.
+//! `qctl config`: reads and writes keys in the cluster's database.
 
 use super::change::Change;
 use super::reads::Read;
@@ -79,7 +79,7 @@ struct Delete {
     change: Change,
 }
 
-/// A name and a value, as people type them.
+/// Parses a `NAME=VALUE` argument.
 pub(super) fn pair(text: &str) -> Result<(String, String), String> {
     let pair = text.split_once('=').filter(|(name, _)| !name.is_empty());
     let (name, value) = pair.ok_or(
@@ -88,7 +88,7 @@ pub(super) fn pair(text: &str) -> Result<(String, String), String> {
     Ok((name.to_owned(), super::times::plain(name, value)))
 }
 
-/// A name as a part of a path: what no name can have is refused here, before it could mean another path.
+/// Validates a name for use as a key segment, so that an invalid name cannot address another key.
 pub(super) fn segment(name: &str) -> Result<&str, Failure> {
     check_name(name)
         .map(|()| name)
@@ -96,7 +96,7 @@ pub(super) fn segment(name: &str) -> Result<&str, Failure> {
 }
 
 impl Args {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.verb {
             Verb::Get(Key { key, read }) => {
@@ -132,7 +132,7 @@ impl Args {
     }
 }
 
-/// Values by their keys; or the one value that was asked for.
+/// Values by key. The flag is set if a single value was requested, which prints without its key.
 struct Values(BTreeMap<String, String>, bool);
 
 impl Report for Values {

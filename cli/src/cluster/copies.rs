@@ -28,7 +28,7 @@ fn is_replicated(group: &Group) -> bool {
 }
 
 impl GroupCopies {
-    /// Those of these groups. A cluster without replicated groups is asked nothing.
+    /// Fetches the copies of `groups`. Sends no request if none of them is replicated.
     pub(super) fn of(host: &Host, groups: &[Group]) -> Self {
         let names = groups.iter().filter(|group| is_replicated(group));
         let names: Vec<&str> = names.map(|group| group.name.as_str()).collect();
@@ -86,7 +86,7 @@ impl GroupCopies {
         Ok(())
     }
 
-    /// The next step for each group that cannot run, or cannot write, without a person.
+    /// Returns the next step for each group that needs an operator before it can run or write.
     pub(super) fn next_steps(&self, groups: &[Group]) -> Vec<String> {
         let step = |group: &Group| {
             let copies = self.0.iter().filter(|copy| copy.group == group.name);
@@ -103,7 +103,7 @@ impl GroupCopies {
     }
 }
 
-/// How a copy is, in a few words.
+/// Briefly describes a copy's state.
 fn words(copy: &DataCopy) -> String {
     let mut text = match (copy.state.as_str(), copy.stale_ms) {
         ("catching-up", _) if copy.asynchronous && copy.lag_bytes.is_some() => {
@@ -133,8 +133,8 @@ fn words(copy: &DataCopy) -> String {
     text
 }
 
-/// Shows a person the first synchronisation of a new group, for at most this long. Returns a remark
-/// for each copy that is not current then.
+/// Shows the progress of a new group's initial synchronisation for at most `within`. Returns a
+/// remark for each copy that is still not current.
 pub(super) fn watch_first(
     context: &mut Context,
     host: &Host,

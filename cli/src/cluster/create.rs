@@ -1,4 +1,4 @@
-//! `qctl cluster create`: a cluster begins, with one machine and its quorum disk.
+//! `qctl cluster create`: creates a cluster from one machine and its quorum disk.
 
 use super::disk::wwid_of;
 use super::disk_set;
@@ -26,7 +26,7 @@ use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-/// A disk that nobody has is owned within this time.
+/// Timeout for taking ownership of a free disk.
 const OWNED_WITHIN: Duration = Duration::from_secs(60);
 
 /// `qctl cluster create`.
@@ -35,9 +35,9 @@ const OWNED_WITHIN: Duration = Duration::from_secs(60);
 pub(super) struct Args {
     /// The cluster's name
     name: String,
-    /// The shared disk, or each of three or five; every node has to see them
+    /// The shared disk; repeat for a set of three or five. Every node must see them
     ///
-    /// Without it no shared disk is used: each node hosts a small quorum disk in a file.
+    /// Without this option no shared disk is used: each node hosts a small quorum disk in a file.
     #[arg(long = "disk", value_name = "DISK")]
     disks: Vec<String>,
     #[command(flatten)]
@@ -45,7 +45,7 @@ pub(super) struct Args {
     /// The timing profile: default, fast or classic
     #[arg(long, value_name = "NAME", default_value = "default")]
     profile: ProfileArg,
-    /// The protocol of arbitration: pr, or scsi2 for a disk without persistent reservations
+    /// The arbitration protocol: pr, or scsi2 for a disk without persistent reservations
     #[arg(long, default_value = "pr", value_parser = crate::args::mode)]
     mode: Mode,
     /// Start at this protocol level instead of the newest, so that an older qctl can join
@@ -58,7 +58,7 @@ pub(super) struct Args {
 }
 
 impl Args {
-    /// Makes the cluster, and starts this machine's service.
+    /// Creates the cluster and starts this machine's service.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         self.listen.check()?;
         self.check_disks(context)?;
@@ -78,7 +78,7 @@ impl Args {
         created
     }
 
-    /// Several disks are a set of different ones, before any is written.
+    /// Checks that multiple disks are distinct and form a valid set, before any of them is written.
     fn check_disks(&self, context: &Context) -> Result<(), Failure> {
         if self.disks.len() <= 1 {
             return Ok(());
@@ -98,7 +98,8 @@ impl Args {
         Ok(())
     }
 
-    /// Another cluster is wanted than this machine belongs to. A service that does not run is not started only to say so.
+    /// Fails if this machine belongs to a different cluster, without starting a stopped service
+    /// just to report that.
     fn refuse_another(&self, seat: &Seat) -> Result<(), Failure> {
         if seat.name == self.name || start::answers(&self.host) {
             return Ok(());
@@ -111,7 +112,7 @@ impl Args {
         Err(taken(&seat.name, "", next))
     }
 
-    /// This machine is a node already. If its cluster is as it is wanted, all is done.
+    /// Handles a machine that is already a node. Succeeds if its cluster matches the arguments.
     fn again(self, context: &mut Context, seat: &Seat, status: Status) -> Result<Exit, Failure> {
         let cluster = &seat.name;
         if *cluster != self.name {
@@ -212,7 +213,8 @@ impl Args {
     }
 }
 
-/// A cluster begins on its first disk, and gets the others as any running cluster does.
+/// Adds the remaining disks. A cluster is created on its first disk and then extended like any
+/// running cluster.
 fn add_disks(context: &mut Context, host: &Host, logs: Vec<LogOnDisk>) -> Result<(), Failure> {
     let disks = logs.into_iter().map(|log| NewDisk {
         wwid: log.wwid,
@@ -228,7 +230,7 @@ fn add_disks(context: &mut Context, host: &Host, logs: Vec<LogOnDisk>) -> Result
     disk_set::wait_for_set(context, host, Instant::now() + OWNED_WITHIN)
 }
 
-/// This machine as a node, with the iSCSI credentials of the global options.
+/// Describes this machine as a node, with the iSCSI credentials from the global options.
 pub(super) fn local_node(context: &Context, name: String, listen: Vec<SocketAddr>) -> LocalNode {
     let mut node = LocalNode::new(name, listen);
     node.initiator.clone_from(&context.global.initiator);
@@ -236,7 +238,7 @@ pub(super) fn local_node(context: &Context, name: String, listen: Vec<SocketAddr
     node
 }
 
-/// The exit code and the next step when founding, joining or recovering has failed.
+/// Maps a failure to found, join or recover a cluster to an exit code and a next step.
 pub(super) fn not_a_node(why: &FoundingError) -> Failure {
     let (exit, next) = match why {
         FoundingError::NotAdmitted(why) => return super::join::not_let_in(why),
@@ -270,7 +272,7 @@ pub(super) fn not_a_node(why: &FoundingError) -> Failure {
 pub(super) fn wait_for_owner(context: &mut Context, host: &Host) -> Result<(), Failure> {
     let until = Instant::now() + OWNED_WITHIN;
     loop {
-        // A service that begins a new life does not answer for a moment.
+        // The service is briefly unresponsive while it starts a new incarnation.
         let status = host.status();
         if matches!(&status, Ok(status) if status.owner.is_some()) {
             host.let_catch_up();

@@ -17,9 +17,9 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// The unchanged lines that are shown around a difference.
+/// Number of unchanged lines shown around a difference.
 const CONTEXT_LINES: usize = 2;
-/// The interval at which the result of a live change is looked for.
+/// Interval between polls for the result of a live change.
 const LOOK: Duration = Duration::from_millis(50);
 
 /// The only guest of a group.
@@ -51,7 +51,7 @@ impl Stored {
         })
     }
 
-    /// The same guest with the device of each mirror in the place of its volume.
+    /// Replaces each mirrored volume in `definition` with the mirror's device.
     fn on_mirrors(&self, mut definition: Definition) -> Result<Definition, Failure> {
         for mirror in self
             .group
@@ -170,7 +170,8 @@ impl Define {
         Ok(Exit::Done)
     }
 
-    /// Waits until the guest's node has applied what it can, and says what is left.
+    /// Waits until the guest's node has applied the live changes, and describes those still
+    /// pending.
     fn pending(&self, stored: &Stored) -> Result<String, Failure> {
         let (host, group) = (&self.change.host, &self.group);
         let above = format!("groups/{group}/resources/{}", stored.resource);

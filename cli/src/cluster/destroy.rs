@@ -1,4 +1,4 @@
-//! `qctl cluster destroy`: a cluster ends, and releases its quorum disk.
+//! `qctl cluster destroy`: destroys a cluster and releases its quorum disk.
 
 use super::host::{Host, LOOK_MAX};
 use crate::Context;
@@ -11,13 +11,13 @@ use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
-/// Each resource has its own time to stop.
+/// Timeout for stopping the cluster. It is long because each resource has its own stop timeout.
 const STOPPED_WITHIN: Duration = Duration::from_mins(30);
 
-/// The service gives up earlier than this, and says why.
+/// Timeout for the destroy request. The service times out sooner and reports the reason.
 const ENDED_WITHIN: Duration = Duration::from_secs(90);
 
-/// The plan names at most this many groups.
+/// Maximum number of groups named in the plan.
 const GROUPS_MAX: usize = 10;
 
 /// `qctl cluster destroy`.
@@ -32,10 +32,10 @@ Examples:
 pub(super) struct Args {
     /// Only if the cluster has this name
     name: Option<String>,
-    /// Do it; without this the plan is printed and nothing is changed
+    /// Destroy the cluster; without this, the plan is printed and nothing is changed
     #[arg(long)]
     yes: bool,
-    /// Print the plan and end with 0
+    /// Print the plan and exit with 0
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
     #[command(flatten)]
@@ -45,7 +45,7 @@ pub(super) struct Args {
 impl Args {
     /// Prints the plan, or carries it out.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        // What would be refused is refused here, before anything stops.
+        // Request the plan first, so that any refusal comes before groups are stopped.
         let plan = self.host.ask(&DestroyCluster::default(), LOOK_MAX)?;
         let cluster = plan.cluster.clone();
         if let Some(name) = self.name.as_ref().filter(|name| **name != cluster) {
@@ -81,7 +81,7 @@ impl Args {
             }
             why
         })?;
-        // The next command may be `cluster create`.
+        // Wait for the service to stop, because the next command may be `cluster create`.
         let until = Instant::now() + LOOK_MAX;
         while self.host.status().is_ok() && Instant::now() < until {
             std::thread::sleep(Duration::from_millis(20));
@@ -110,7 +110,7 @@ impl Report for Page {
         } = &self.0;
         let nodes = self.0.nodes.join(", ");
         if self.0.done {
-            // A disk that a machine has hosted goes with its cluster.
+            // A hosted disk is removed together with its cluster.
             let (disk, again) = match DiskName::parse(disk) {
                 Some(hosted) => (format!("the disk of {}", hosted.machine()), String::new()),
                 None => (disk.clone(), format!(" --disk {} --yes", quoted(disk))),

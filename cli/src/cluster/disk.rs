@@ -1,7 +1,8 @@
-//! `qctl cluster disk`: another quorum disk, while everything runs.
+//! `qctl cluster disk`: moves a running cluster to another quorum disk.
 //!
-//! Nothing is written before every member has seen the disk. Then it gets an empty log, and the owner hears that it is wanted: it takes the
-//! disk, writes "the cluster has gone there" as the last record on the present one, and goes on there. The others follow.
+//! Nothing is written until every member has seen the new disk. The command then creates an empty
+//! log on it and requests the move. The owner takes the new disk, writes a final record on the
+//! current disk that points to it, and continues there. The other nodes follow.
 
 use super::disk_set::{self, Terms, Wish};
 use super::host::Host;
@@ -18,7 +19,7 @@ use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
-/// Every member answers within this time, or is named as one that does not.
+/// Timeout for a query to all members. Members that do not reply in time are named in the result.
 pub(super) const SEEN_WITHIN: Duration = Duration::from_secs(20);
 
 /// `qctl cluster disk`.
@@ -41,7 +42,7 @@ When the only disk or a majority is dead: qctl cluster recover --disk")]
 pub(super) struct Args {
     #[command(subcommand)]
     verb: Option<disk_set::Verb>,
-    /// The disk that is to be the only quorum disk, as this host names it
+    /// The disk to use as the only quorum disk, as this host names it
     #[arg(value_name = "DISK", required = true)]
     disk: Option<String>,
     #[command(flatten)]
@@ -60,14 +61,14 @@ impl Args {
     }
 }
 
-/// To a single disk.
+/// A move to a single quorum disk.
 struct Move {
     disk: String,
     terms: Terms,
 }
 
 impl Move {
-    /// From a set to this one disk.
+    /// Replaces a set of disks with this single disk.
     fn shrink(self, context: &mut Context, status: Status) -> Result<Exit, Failure> {
         let set = disk_set::set_of(&status);
         let disk = disk_set::identify(context, &set, &self.disk)?;
@@ -98,7 +99,7 @@ impl Move {
         Ok(Exit::Done)
     }
 
-    /// Has the cluster go there, and waits for it.
+    /// Requests the move and waits for it to complete.
     fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let until = Instant::now() + self.terms.wait;
         let status = self.terms.host.status()?;
@@ -135,7 +136,7 @@ impl Move {
             refuse_unseen(context, &self.terms.host, &self.disk, &wwid)?;
         }
         if is_present || !is_next {
-            // The present one is wanted, too: whatever was wanted before is not any more.
+            // Send the request even for the current disk, because that cancels any pending move.
             let log_bytes = if is_present {
                 None
             } else {
@@ -166,7 +167,7 @@ impl Move {
     }
 }
 
-/// The disk's world-wide name: without one no node could tell it from others.
+/// Returns the disk's world-wide name, which the nodes need to identify it.
 pub(super) fn wwid_of(context: &Context, disk: &str) -> Result<String, Failure> {
     crate::disk::opening::refuse_missing(disk)?;
     let options = scsi::disk::Options::default();
@@ -211,7 +212,7 @@ pub(super) fn refuse_unseen(
     ))
 }
 
-/// Makes an empty log there. None when it was a dry run, else the bytes that it has.
+/// Creates an empty log on `disk`. Returns the log's byte range, or `None` after a dry run.
 pub(super) fn empty_log(
     context: &mut Context,
     host: &Host,
@@ -243,7 +244,7 @@ pub(super) fn own_seat(host: &Host) -> Result<Seat, Failure> {
     seat.ok_or_else(|| unreadable("this machine belongs to no cluster".into()))
 }
 
-/// Waits until the cluster is there, and then for every member that lives.
+/// Waits until the owner, and then every live member, has moved to the disk.
 fn wait_for_all(
     context: &mut Context,
     host: &Host,

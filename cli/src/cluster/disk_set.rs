@@ -1,7 +1,9 @@
-//! `qctl cluster disk list`, `add`, `remove`, `replace` and `spare`: the set of quorum disks, while everything runs.
+//! `qctl cluster disk list`, `add`, `remove`, `replace` and `spare`: manages the set of quorum
+//! disks while the cluster runs.
 //!
-//! Nothing is written before every member has seen the new disks. Then each gets an empty log, and the owner hears which set is wanted.
-//! It takes the disks, copies its log to them and changes the set, also when this command has ended meanwhile.
+//! Nothing is written until every member has seen the new disks. The command then creates an empty
+//! log on each and requests the new set. The owner takes the disks, copies its log to them and
+//! changes the set, even if this command has exited by then.
 
 use super::disk::{SEEN_WITHIN, empty_log, own_seat, refuse_unseen, wwid_of};
 use super::host::Host;
@@ -17,10 +19,10 @@ use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
-/// What can be done with the set.
+/// The subcommands for the disk set.
 #[derive(clap::Subcommand, Debug)]
 pub(super) enum Verb {
-    /// The quorum disks, and which of them respond
+    /// List the quorum disks, and which of them respond
     List {
         #[command(flatten)]
         host: Host,
@@ -35,15 +37,15 @@ pub(super) enum Verb {
     },
     /// Remove two disks, or four; or a spare
     Remove {
-        /// As the list names them, or by their world-wide names
+        /// The disks, by their listed or world-wide names
         #[arg(value_name = "DISK", required = true)]
         disks: Vec<String>,
         #[command(flatten)]
         terms: Terms,
     },
-    /// Put another disk in the place of one, which may be dead
+    /// Replace a disk, even a dead one
     Replace {
-        /// As the list names it, or by its world-wide name
+        /// The old disk, by its listed or world-wide name
         #[arg(value_name = "OLD")]
         old: String,
         /// The new disk, as this host names it; or a spare
@@ -52,7 +54,7 @@ pub(super) enum Verb {
         #[command(flatten)]
         terms: Terms,
     },
-    /// Add a disk that takes the place of one that has not responded for a minute
+    /// Add a spare, which replaces a disk that has not responded for a minute
     Spare {
         /// The disk, as this host names it
         #[arg(value_name = "DISK")]
@@ -62,11 +64,11 @@ pub(super) enum Verb {
     },
 }
 
-/// What every change of the quorum disks takes.
+/// The options shared by all changes to the quorum disks.
 #[derive(clap::Args, Debug)]
 #[command(mut_arg("yes", |yes| yes.help(OVER_CONTENT)))]
 pub(super) struct Terms {
-    /// Wait so long at most until the change is made
+    /// How long to wait for the change to complete
     #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = crate::args::positive_duration)]
     pub(super) wait: Duration,
     /// A reason to record in the log
@@ -78,7 +80,7 @@ pub(super) struct Terms {
     pub(super) host: Host,
 }
 
-/// The disks that are wanted, and the spares.
+/// The desired quorum disks and spares.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Wish {
     pub(super) disks: Vec<NewDisk>,
@@ -119,7 +121,7 @@ impl Verb {
                 wish.disks.push(disk);
             }
         }
-        // The same command a second time finds its disks gone, and changes nothing.
+        // If the command is repeated, the old disks are already gone and nothing changes.
         let is_repeated = !new.is_empty() && wish == Wish::of(&set);
         for name in &out {
             match identify(context, &set, name) {
@@ -145,7 +147,8 @@ impl Verb {
 }
 
 impl Wish {
-    /// As things are, or are about to be. The service knows where the logs of these disks are.
+    /// Returns the current set, with any pending change applied. The log locations are omitted
+    /// because the service knows them.
     pub(super) fn of(set: &DiskSet) -> Self {
         let those =
             |is: fn(&SetDisk) -> bool| set.list.iter().filter(|one| is(one)).map(known).collect();
@@ -160,7 +163,7 @@ impl Wish {
         self.spares.retain(|disk| disk.wwid != wwid);
     }
 
-    /// Are these the same disks in the same roles?
+    /// Returns whether both sets have the same disks in the same roles.
     fn is_like(&self, other: &Self) -> bool {
         let wwids = |disks: &[NewDisk]| {
             let wwids = disks.iter().map(|disk| disk.wwid.clone());
@@ -178,7 +181,7 @@ fn known(disk: &SetDisk) -> NewDisk {
     }
 }
 
-/// The set of this cluster; of a single disk, that one.
+/// Returns the cluster's disk set, treating a single disk as a set of one.
 pub(super) fn set_of(status: &Status) -> DiskSet {
     let responds = status.owner.is_some();
     let single = || SetDisk {
@@ -202,7 +205,7 @@ pub(super) fn set_of(status: &Status) -> DiskSet {
     })
 }
 
-/// The disk of that name. One of the set is not opened: it may be dead.
+/// Resolves a disk name. A member of the set is not opened, because it may be dead.
 pub(super) fn identify(context: &Context, set: &DiskSet, name: &str) -> Result<NewDisk, Failure> {
     let mut list = set.list.iter();
     if let Some(disk) = list
@@ -217,7 +220,7 @@ pub(super) fn identify(context: &Context, set: &DiskSet, name: &str) -> Result<N
     })
 }
 
-/// Refuses a number of disks that no set has.
+/// Fails unless `disks` is a valid size for a set.
 pub(super) fn check_size(disks: usize) -> Result<(), Failure> {
     if views::DiskSet::SIZES.contains(&disks) {
         return Ok(());
@@ -230,7 +233,8 @@ pub(super) fn check_size(disks: usize) -> Result<(), Failure> {
     Err(Failure::new(Exit::Unsafe, message, next))
 }
 
-/// Has the cluster go to these disks, and waits for it. None after a dry run, else whether anything had to change.
+/// Changes the set and waits for completion. Returns whether anything changed, or `None` after a
+/// dry run.
 pub(super) fn change(
     context: &mut Context,
     terms: &Terms,
@@ -273,7 +277,7 @@ pub(super) fn change(
     Ok(Some(changes))
 }
 
-/// Tells the owner which disks are wanted. Those that are new have their empty logs.
+/// Sends the desired set to the owner. New disks must already have empty logs.
 pub(super) fn want(
     host: &Host,
     status: &Status,
@@ -281,7 +285,7 @@ pub(super) fn want(
     reason: &str,
     within: Duration,
 ) -> Result<(), Failure> {
-    // Only the seat knows where the log of a single disk is.
+    // Only the seat records where the log of a single disk is.
     let seat = status.disks.is_none().then(|| own_seat(host)).transpose()?;
     let present = NewDisk {
         wwid: status.disk.wwid.clone(),
@@ -297,7 +301,7 @@ pub(super) fn want(
     host.change(&wish, reason, within).map(drop)
 }
 
-/// What would refuse the wish is found before any disk is written.
+/// Checks, before any disk is written, that the cluster can accept a change of the set.
 fn refuse_unready(host: &Host, status: &Status) -> Result<(), Failure> {
     if status.owner.is_none() {
         let message = "nobody owns the quorum disks, and only their owner can change them";
@@ -333,7 +337,7 @@ fn refuse_unready(host: &Host, status: &Status) -> Result<(), Failure> {
     Err(Failure::new(Exit::Unsafe, message, next))
 }
 
-/// Waits until no change of the set is under way.
+/// Waits until no change of the set is in progress.
 pub(super) fn wait_for_set(
     context: &mut Context,
     host: &Host,
@@ -362,7 +366,7 @@ pub(super) fn wait_for_set(
     }
 }
 
-/// The disks, a line each, behind this heading.
+/// Writes one line per disk, indented to follow a heading.
 pub(super) fn lines(set: &DiskSet, page: &mut dyn Write) -> io::Result<()> {
     let width = set
         .list
@@ -390,7 +394,7 @@ pub(super) fn lines(set: &DiskSet, page: &mut dyn Write) -> io::Result<()> {
     Ok(())
 }
 
-/// How many there are, and how many may fail.
+/// Describes how many disks there are and how many may fail.
 pub(super) fn summary(set: &DiskSet) -> String {
     let all = set.list.iter().filter(|one| one.counts).count();
     let may_fail = match set.may_fail {
@@ -407,7 +411,7 @@ struct Set {
     cluster: String,
     owner: Option<String>,
     disks: DiskSet,
-    /// None when they are only listed.
+    /// Whether the set changed, or `None` if it was only listed.
     changed: Option<bool>,
 }
 

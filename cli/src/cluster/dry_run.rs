@@ -19,7 +19,7 @@ pub(super) fn print<R: Request<Answer = Changed>>(
     Ok(Exit::Done)
 }
 
-/// What this change would do.
+/// Requests the plan for a change.
 pub(super) fn plan<R: Request<Answer = Changed>>(
     change: &Change,
     request: &R,
@@ -38,7 +38,7 @@ pub(super) fn plan<R: Request<Answer = Changed>>(
     })
 }
 
-/// A plan, and what has become of it.
+/// A plan and its state.
 #[derive(Clone)]
 pub(super) struct Planned {
     pub(super) plan: ChangePlan,
@@ -46,18 +46,18 @@ pub(super) struct Planned {
     pub(super) of_file: Option<OfFile>,
 }
 
-/// What has become of a plan.
+/// Whether a plan was applied.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Ending {
-    /// Only the plan was asked for.
+    /// Only the plan was requested.
     DryRun,
-    /// It was not carried out, or not all of it; an error follows.
+    /// The plan was not applied, or only in part. An error follows.
     Open,
-    /// It is in the log.
+    /// The change is in the log.
     Applied,
 }
 
-/// What only the plan of a file has.
+/// Additional details in the plan for a configuration file.
 #[derive(Clone)]
 pub(super) struct OfFile {
     pub(super) token: String,
@@ -84,7 +84,7 @@ impl Report for Planned {
     }
 
     fn text(&self, page: &mut dyn Write) -> io::Result<()> {
-        // A plan can have thousands of lines.
+        // Buffer the output, because a plan can have thousands of lines.
         let page = &mut BufWriter::new(page);
         let plan = &self.plan;
         for change in &plan.changes {
@@ -140,7 +140,7 @@ fn difference(page: &mut dyn Write, change: &Difference) -> io::Result<()> {
     }
 }
 
-/// A value on one line, which cannot pass for another line of the plan.
+/// Escapes control characters, so that a value cannot forge another line of the plan.
 fn printable(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for c in text.chars() {

@@ -1,4 +1,4 @@
-//! `qctl events`: what has happened, as this node knows it.
+//! `qctl events`: prints this node's event history.
 
 use super::host::Host;
 use super::moments::{self, Since};
@@ -40,7 +40,8 @@ pub(crate) struct Args {
         hide_default_value = true
     )]
     after: u64,
-    /// Only events since then: 10m, 2h, 14:05, today, yesterday, or a time as it is printed; a date without an offset is in UTC
+    /// Only events since this time: 10m, 2h, 14:05, today, yesterday, or a time as it is printed; a
+    /// date without an offset is in UTC
     #[arg(long, value_name = "TIME", value_parser = moments::since)]
     since: Option<Since>,
     /// The same as NAME
@@ -51,7 +52,7 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// Prints them.
+    /// Prints the events.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         if self.since.as_ref().is_some_and(|since| since.is_bare) && moments::has_zone() {
             let text = "--since has no offset, so it is read as UTC; for local time add one, as in the times below";
@@ -110,7 +111,8 @@ impl Args {
     }
 }
 
-/// `group-failed` follows the change that it reports, often in the same words. People read them once.
+/// Returns whether `event` is a `group-failed` with the same text as the change before it. Text
+/// output shows such a pair only once.
 pub(super) fn repeats(event: &Event, before: &Event) -> bool {
     event.kind == "group-failed" && before.kind == "change" && event.text == before.text
 }

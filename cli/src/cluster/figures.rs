@@ -1,4 +1,4 @@
-//! The metrics of a cluster node: its service is asked at each scrape, as `qctl status` asks it.
+//! A cluster node's metrics. Each scrape queries the service, as `qctl status` does.
 
 use super::host::Host;
 use crate::metrics::{Page, as_f64};
@@ -7,10 +7,10 @@ use quorum::service::requests::{DataCopy, GetMetrics};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The service answers from its memory; one that hangs is not up.
+/// Timeout for a scrape. The service replies from memory, so a slower one is reported as down.
 const WITHIN: Duration = Duration::from_secs(1);
 
-/// The page of this moment.
+/// Renders the current metrics.
 pub(super) fn page(host: &Host) -> String {
     let metrics = host.client().ask(&GetMetrics {}, WITHIN).ok();
     text(metrics.as_ref())

@@ -1,4 +1,4 @@
-//! `qctl group`: what the cluster keeps running.
+//! `qctl group`: manages the groups that the cluster keeps running.
 
 use super::change::{Change, Outcome};
 use super::copies::{self, GroupCopies, WithCopies};
@@ -52,9 +52,9 @@ enum Verb {
     Restart(Named),
     /// Move a group to another node, once
     Move(Move),
-    /// Start a stopped replicated group from a backup that you have put in the place of one copy
+    /// Start a stopped replicated group from a backup that you have restored over one copy
     Restore(OnCopy),
-    /// Discard a standby of a replicated group, and copy it anew from the primary
+    /// Discard a standby of a replicated group, and rebuild it from the primary
     Refill(OnCopy),
     /// Change a group's settings
     Set(Set),
@@ -74,33 +74,36 @@ enum Verb {
 
 #[derive(clap::Args, Debug)]
 struct Create {
-    /// Its name
+    /// The group's name
     group: String,
-    /// The nodes that it prefers, the best one first
+    /// The preferred nodes, best first
     #[arg(long, value_name = "NODES")]
     prefer: Option<String>,
-    /// The only nodes that may run it
+    /// The only nodes that may run the group
     #[arg(long, value_name = "NODES")]
     only: Option<String>,
-    /// When it returns to its preferred node: never, always, or hours such as 22:00-05:00 or "Sat 22-5"
+    /// When the group returns to its preferred node: never, always, or hours such as 22:00-05:00 or
+    /// "Sat 22-5"
     #[arg(long, value_name = "WHEN")]
     failback: Option<String>,
-    /// Groups that start before it
+    /// Groups that start before this group
     #[arg(long, value_name = "GROUPS")]
     after: Option<String>,
-    /// Groups that it avoids sharing a node with
+    /// Groups to avoid sharing a node with
     #[arg(long, value_name = "GROUPS")]
     apart_from: Option<String>,
-    /// A group that it stays with, and follows
+    /// Run on the same node as GROUP, and follow it when it moves
     #[arg(long, value_name = "GROUP")]
     with: Option<String>,
-    /// A replicated group: this one runs beside a current standby of it, as an address for readers does
+    /// Run on a node with a current standby of this replicated group, for example as an address for
+    /// readers
     #[arg(long, value_name = "GROUP")]
     standby_of: Option<String>,
-    /// The memory that it takes on a node, such as 4GiB (default: that of its virtual machine)
+    /// The memory that the group needs on a node, such as 4GiB (default: that of its virtual
+    /// machine)
     #[arg(long, value_name = "SIZE")]
     memory: Option<String>,
-    /// The processors that it takes on a node
+    /// The number of processors that the group needs on a node
     #[arg(long, value_name = "N")]
     processors: Option<String>,
     #[command(flatten)]
@@ -129,10 +132,11 @@ struct Named {
 struct Start {
     /// The group
     group: String,
-    /// Of a replicated group: continue from this node's copy, and lose what only other copies have
+    /// For a replicated group: continue from this node's copy, and lose data that only other copies
+    /// have
     #[arg(long, value_name = "NODE")]
     from: Option<String>,
-    /// Accept that loss
+    /// Accept the data loss of --from
     #[arg(long, requires = "from")]
     yes: bool,
     #[command(flatten)]
@@ -146,7 +150,7 @@ struct OnCopy {
     /// The node with the copy
     #[arg(long, value_name = "NODE")]
     on: String,
-    /// Do it; without this the command only says what would be overwritten
+    /// Confirm; without this, the command only shows what would be overwritten
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -178,7 +182,7 @@ struct Set {
 struct Delete {
     /// The group
     group: String,
-    /// Do it
+    /// Confirm the deletion
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -189,10 +193,10 @@ struct Delete {
 struct Release {
     /// The group
     group: String,
-    /// The node that runs no part of it
+    /// The node that no longer runs any part of the group
     #[arg(long)]
     node: String,
-    /// Confirm that you have made sure of it
+    /// Confirm that you have checked the node
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -200,7 +204,7 @@ struct Release {
 }
 
 impl Args {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.verb {
             Verb::Create(args) => args.run(context),
@@ -324,8 +328,8 @@ impl Create {
     }
 }
 
-/// New hours without days are for every day. Days are only cleared where they are set, because an
-/// earlier version does not know that setting.
+/// Clears `failback_days`, because new failback hours without days apply to every day. The setting
+/// is cleared only if it is set, because earlier versions do not know it.
 fn forget_days(host: &Host, group: &str, settings: &mut Settings) -> Result<(), Failure> {
     let key = format!("groups/{}/failback_days", super::config::segment(group)?);
     if settings.contains_key("failback") && !host.config(&key)?.is_empty() {
@@ -357,10 +361,10 @@ fn show(context: &mut Context, name: &str, host: &Host) -> Result<Exit, Failure>
     Ok(Exit::Done)
 }
 
-/// One group, with all that people have set.
+/// One group with all its operator-defined settings.
 struct Shown {
     group: status::Groups,
-    /// What stands below its key in the database.
+    /// The database entries below the group's key.
     settings: BTreeMap<String, String>,
     above: String,
 }

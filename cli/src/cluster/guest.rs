@@ -1,4 +1,4 @@
-//! Virtual machines on the command line: `group create --vm`, and sizes of memory.
+//! Command-line support for virtual machines: `group create --vm` and memory sizes.
 
 use super::config::pair;
 use super::host::Host;
@@ -20,7 +20,7 @@ pub(super) fn wrong(why: Trouble) -> Failure {
     Failure::usage(why.0, HELP)
 }
 
-/// The name of a guest of libvirt, if that is what was typed, and not a file.
+/// Returns `typed` if it is the name of a libvirt guest rather than a file.
 fn libvirts(typed: &str) -> Option<&str> {
     let path = Path::new(typed);
     let is_file = path.is_file() || path.extension().is_some_and(|ending| ending == "xml");
@@ -37,22 +37,23 @@ pub(super) fn check(
         .map_err(|why| Failure::usage(format!("{name} cannot be: {why}"), HELP))
 }
 
-/// Whether the cluster has the protocol level at which it follows a running guest.
+/// Returns whether the cluster's protocol level supports tracking a running guest.
 pub(super) fn follows_guests(host: &Host) -> Result<bool, Failure> {
     let level = host.config("cluster/level")?.into_values().next();
     let level = level.and_then(|level| level.parse().ok());
     Ok(level.is_some_and(|level| Level::new(level) >= Level::THREE))
 }
 
-/// The guest that the words after `--vm` name.
+/// The guest specified by the arguments of `--vm`.
 #[derive(Clone, Debug)]
 pub(super) struct NewGuest {
     pub(super) definition: Definition,
-    /// Its parameters, except those that hold the definition.
+    /// The guest's parameters, except those that hold the definition.
     pub(super) settings: Vec<(String, String)>,
-    /// `None` for a definition in a file.
+    /// The hand-over from libvirt, or `None` if the definition comes from a file.
     hand_over: Option<HandOver>,
-    /// The cluster gives it back when its group is deleted, so libvirt can forget it.
+    /// Whether the cluster returns the guest to libvirt when its group is deleted. If so, libvirt's
+    /// own definition can be removed.
     is_returned: bool,
 }
 
@@ -104,15 +105,15 @@ impl NewGuest {
         })
     }
 
-    /// Whether it is handed over while it runs.
+    /// Returns whether the guest is handed over while it is running.
     pub(super) fn runs(&self) -> bool {
         self.hand_over
             .as_ref()
             .is_some_and(|one| one.process.is_some())
     }
 
-    /// Creates its group. If the guest is libvirt's, only the cluster starts it from now on, unless
-    /// nothing is created.
+    /// Creates the guest's group. For a guest taken from libvirt, disables autostart so that only
+    /// the cluster starts it, and restores autostart if nothing was created.
     pub(super) fn create(
         &self,
         create: impl FnOnce() -> Result<Exit, Failure>,
@@ -148,7 +149,7 @@ impl NewGuest {
     }
 }
 
-/// The database has memory in MiB. A value with a unit is converted.
+/// Converts a `memory` setting with a unit to MiB, which the database uses.
 pub(super) fn plain_memory(settings: &mut Settings) -> Result<(), Failure> {
     let has_unit = |typed: &&mut String| typed.ends_with(char::is_alphabetic);
     if let Some(typed) = settings.get_mut("memory").filter(has_unit) {
@@ -159,7 +160,7 @@ pub(super) fn plain_memory(settings: &mut Settings) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What groups take of a node, for its line in `status`.
+/// Writes how much of a node's capacity its groups use, for the node's line in `status`.
 pub(super) fn room(node: &NodeStatus, page: &mut dyn Write) -> io::Result<()> {
     let Some(room) = node.room.as_ref().filter(|room| room.memory_mib > 0) else {
         return Ok(());
@@ -179,7 +180,8 @@ pub(super) fn room(node: &NodeStatus, page: &mut dyn Write) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether the other nodes could take the groups of any one that fails. Only a cluster that counts room has this line.
+/// Writes whether the remaining nodes could take over the groups of any one failed node. Writes
+/// nothing unless the cluster tracks capacity.
 pub(super) fn reserve(status: &Status, page: &mut dyn Write) -> io::Result<()> {
     if !status.nodes.iter().any(|node| node.room.is_some()) {
         return Ok(());

@@ -1,4 +1,4 @@
-//! `qctl cluster hold`: hands off, while somebody works on what the cluster stands on.
+//! `qctl cluster hold`: suspends group management during maintenance of the infrastructure.
 
 use super::change::Change;
 use crate::Context;

@@ -1,4 +1,4 @@
-//! Which host's files, and the way to its service.
+//! Locates a host's files and connects to its service.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -14,30 +14,30 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// How long one waits for an answer that needs nobody else.
+/// Timeout for a request that the service can handle without other nodes.
 pub(super) const LOOK_MAX: Duration = Duration::from_secs(10);
 
-/// Which host this is.
+/// The host that a command acts on.
 #[derive(clap::Args, Clone, Debug, Default)]
 pub(super) struct Host {
-    /// Play a host whose folders are below this one
+    /// Simulate a host whose directories are below this one
     #[arg(long, value_name = "DIR", hide = true, env = "QCTL_HOST_FILES")]
     pub(super) host_files: Option<PathBuf>,
 }
 
 impl Host {
-    /// Its folders.
+    /// Returns the host's directories.
     pub(super) fn places(&self) -> Places {
         let folder = self.host_files.as_deref();
         folder.map_or_else(Places::of_host, Places::under)
     }
 
-    /// The way to its service.
+    /// Returns a client for the host's service.
     pub(super) fn client(&self) -> AdminClient {
         AdminClient::new(&remote::socket(&self.places().socket()))
     }
 
-    /// Asks its service for something.
+    /// Sends a request to the service.
     pub(super) fn ask<R: Request>(
         &self,
         request: &R,
@@ -47,7 +47,7 @@ impl Host {
         answer.map_err(|why| self.failure(why))
     }
 
-    /// Asks its service for a change of the cluster, for this reason.
+    /// Sends a change request to the service, with a reason for the log.
     pub(super) fn change<R: Request<Answer = Changed>>(
         &self,
         request: &R,
@@ -62,7 +62,7 @@ impl Host {
         answer.map_err(|why| self.failure(why))
     }
 
-    /// One document after the other from its service.
+    /// Sends a request and streams the documents that the service returns.
     pub(super) fn follow<R: Request>(
         &self,
         request: &R,
@@ -72,18 +72,19 @@ impl Host {
         Ok(lines.map(|line| line.map_err(|why| self.failure(why))))
     }
 
-    /// The values at this key of the database and below it.
+    /// Returns the database values at and below the key `below`.
     pub(super) fn config(&self, below: &str) -> Result<BTreeMap<String, String>, Failure> {
         let below = below.to_owned();
         self.ask(&GetConfig { below }, LOOK_MAX)
     }
 
-    /// What its service says of the cluster.
+    /// Returns the cluster's status as the service sees it.
     pub(super) fn status(&self) -> Result<Status, Failure> {
         self.ask(&GetStatus {}, LOOK_MAX)
     }
 
-    /// Gives a node that has just found an owner the time to catch up, so that the next command shows the present state.
+    /// Waits for a node that has just found an owner to catch up, so that the next command shows
+    /// the current state.
     pub(super) fn let_catch_up(&self) {
         let until = Instant::now() + LOOK_MAX;
         while self.status().is_ok_and(|status| status.is_behind()) && Instant::now() < until {
@@ -91,7 +92,8 @@ impl Host {
         }
     }
 
-    /// Why its service did not do it. Where none runs, because there is no cluster, that is said.
+    /// Converts a request error to a failure, with a specific message if the service is not running
+    /// because the machine belongs to no cluster.
     pub(super) fn failure(&self, error: AdminError) -> Failure {
         let runs = !matches!(error, AdminError::NotRunning(_));
         if let Some(destination) = remote::destination() {
@@ -104,15 +106,15 @@ impl Host {
     }
 }
 
-/// What a machine is told that is no node.
+/// The error message for a machine that is not a node.
 pub(super) const NO_CLUSTER: &str = "this machine belongs to no cluster";
 
-/// And how it becomes one.
+/// Advice on how a machine becomes a node.
 pub(super) const NEXT_WITHOUT_CLUSTER: &str = "\
 to create one: qctl cluster create NAME --disk DISK
 to join one: run qctl cluster invite on one of its nodes, and qctl cluster join here";
 
-/// Why the service did not do it, as this program ends.
+/// Maps a request error to an exit code, a message and a next step.
 fn failure(error: AdminError) -> Failure {
     match error {
         AdminError::Problem(problem) => {

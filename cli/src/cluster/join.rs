@@ -1,4 +1,4 @@
-//! `qctl cluster invite` and `join`: one more machine.
+//! `qctl cluster invite` and `join`: adds a machine to the cluster.
 
 use super::create::{local_node, not_a_node};
 use super::host::{Host, LOOK_MAX};
@@ -19,10 +19,10 @@ use serde_json::{Value, json};
 use std::io::{self, IsTerminal, Read, Write};
 use std::time::{Duration, Instant};
 
-/// The longest line that is read as a token.
+/// Maximum number of bytes read for a token.
 const TOKEN_BYTES_MAX: u64 = 8192;
 
-/// An admission is a change like any other, and may have to wait for a new owner.
+/// Timeout for joining. Like any change, an admission may have to wait for a new owner.
 const JOIN_MAX: Duration = Duration::from_secs(60);
 
 /// `qctl cluster invite`.
@@ -88,7 +88,8 @@ Examples:
 pub(super) struct Join {
     #[command(flatten)]
     listen: ListenArgs,
-    /// The quorum disk, if this host has a different name for it; with several disks, each as WWN=DISK
+    /// The quorum disk, if this host has a different name for it; with several disks, each as
+    /// WWN=DISK
     #[arg(long = "disk", value_name = "[WWN=]DISK")]
     disks: Vec<String>,
     #[command(flatten)]
@@ -96,9 +97,9 @@ pub(super) struct Join {
 }
 
 impl Join {
-    /// Joins, and starts this machine's service.
+    /// Joins the cluster and starts this machine's service.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        // Whoever has mistyped something is told so before this machine forgets anything.
+        // Validate the input before this machine discards any state.
         self.listen.check()?;
         let names = self.disk_names(context)?;
         let token = token(context)?;
@@ -125,12 +126,12 @@ impl Join {
         joined
     }
 
-    /// The disk that was named without a world-wide name.
+    /// Returns the `--disk` value that has no world-wide name.
     fn disk(&self) -> Option<&String> {
         self.disks.iter().find(|text| with_wwid(text).is_none())
     }
 
-    /// Those that were named with one, each checked against the disk itself.
+    /// Returns the `WWN=DISK` values, after checking each against the disk itself.
     fn disk_names(&self, context: &Context) -> Result<Vec<(String, String)>, Failure> {
         if self
             .disks
@@ -158,7 +159,8 @@ impl Join {
         checked.collect()
     }
 
-    /// This machine is a node already. Of the same cluster, and as it is wanted: then all is done.
+    /// Handles a machine that is already a node. Succeeds if its cluster and settings match the
+    /// request.
     fn again(
         &self,
         context: &mut Context,
@@ -191,7 +193,8 @@ impl Join {
         Ok(Exit::Done)
     }
 
-    /// `kept` is the place that this machine has and that does not work any more, and why. What it knows there stays of use.
+    /// Requests admission and takes the new seat. `kept` is an existing seat that no longer works,
+    /// with the reason. Its settings serve as defaults.
     fn join(
         self,
         context: &mut Context,
@@ -220,7 +223,7 @@ impl Join {
         let admission = answer.map_err(|why| {
             let refused = not_a_node(&why);
             match apart {
-                // What leads out of the one cluster leads into the other.
+                // The machine must first leave its old cluster, so give the advice for that.
                 Some(apart) if refused.message.starts_with(OTHER_CLUSTER) => Failure {
                     next: apart.next,
                     ..refused
@@ -232,7 +235,7 @@ impl Join {
             .as_ref()
             .filter(|seat| seat.cluster != admission.cluster)
         {
-            // An earlier version lets it in all the same.
+            // Earlier versions admit a machine even if it belongs to another cluster.
             let next = format!("on a node of {}: qctl node evict {name}", admission.name);
             return Err(taken(&seat.name, ", and hears none of its nodes", &next));
         }
@@ -240,7 +243,7 @@ impl Join {
         let known = known.filter(|disk| DiskName::parse(disk).is_none());
         let known = known.filter(|disk| look_at_disk(context, disk, &admission.wwid).is_none());
         let wwid = admission.wwid.clone();
-        // With a third node the set is about to become three disks.
+        // Warn only the second node. With a third, the set is about to grow to three disks.
         let is_second = admission.nodes.len() == 1;
         let named = DiskNames::read(&places.state)
             .unwrap_or_default()
@@ -267,13 +270,13 @@ impl Join {
     }
 }
 
-/// `WWN=DISK`. The name of a disk may have `=` in it, too, but only behind a slash or a colon.
+/// Splits `WWN=DISK`. A disk name may also contain `=`, but only after a slash or a colon.
 fn with_wwid(text: &str) -> Option<(&str, &str)> {
     let pair = text.split_once('=');
     pair.filter(|(wwid, _)| !wwid.contains(['/', ':']))
 }
 
-/// Why the cluster did not let this machine in. A machine that was refused may show the same token again.
+/// Converts a failed admission to a failure. A refused machine may present the same token again.
 pub(super) fn not_let_in(why: &JoinError) -> Failure {
     let message = why.to_string();
     match why {
@@ -314,7 +317,8 @@ pub(super) fn token(context: &mut Context) -> Result<Token, Failure> {
     text.trim().parse().map_err(|why| wrong(format!("{why}")))
 }
 
-/// A node without the disk is a member like any other, and cannot take the owner's place.
+/// Returns a warning if this host cannot see the quorum disk. Such a node is a normal member, but
+/// cannot become the owner.
 fn look_at_disk(context: &Context, disk: &str, wwid: &str) -> Option<String> {
     use crate::disk::opening::{open, refuse_missing};
     // Only the service can open a hosted disk, and `qctl status` reports one that does not respond.
@@ -339,7 +343,7 @@ fn look_at_disk(context: &Context, disk: &str, wwid: &str) -> Option<String> {
 pub(super) fn wait_for_membership(context: &mut Context, host: &Host) -> Result<(), Failure> {
     let until = Instant::now() + JOIN_MAX;
     loop {
-        // A service that begins a new life does not answer for a moment.
+        // The service is briefly unresponsive while it starts a new incarnation.
         let status = host.status();
         if let Ok(status) = &status
             && matches!(status.role.as_str(), "member" | "owner")

@@ -1,4 +1,4 @@
-//! The types of resources, and what each wants to know: those of this program, OCF agents, and programs of others.
+//! Resource types and their parameters: built-in types, OCF agents and third-party programs.
 
 use crate::exit::{Exit, Failure};
 use crate::output::{Report, STRONG};
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-/// Types, each with what it wants to know.
+/// A list of resource types with their parameters.
 pub(super) struct Types(Vec<Type>);
 
 struct Type {
@@ -24,12 +24,13 @@ struct Wanted {
 }
 
 impl Types {
-    /// Those that this program knows by itself.
+    /// Returns the built-in types.
     pub(super) fn all() -> Self {
         Self(kinds().iter().map(Type::from).collect())
     }
 
-    /// One of them, an agent such as `ocf:heartbeat:nginx`, or a program by its path. The last two speak for themselves.
+    /// Looks up a built-in type, an agent such as `ocf:heartbeat:nginx`, or a program by its path.
+    /// Agents and programs describe themselves.
     pub(super) fn one(kind: &str) -> Result<Self, Failure> {
         let described = if kind.starts_with('/') {
             program::describe(kind).and_then(|told| Ok(Type::new(kind, told, about("program")?)))
@@ -44,10 +45,11 @@ impl Types {
     }
 }
 
-/// Would an agent or a program of others take these parameters? One that is not on this host may take any.
+/// Validates parameters against the agent or third-party program. If that is not installed on this
+/// host, any parameters are accepted.
 pub(super) fn check_by_itself(kind: &str, parameters: &BTreeMap<String, String>) -> Outcome {
     if super::remote::destination().is_some() {
-        // The programs and files of this machine say nothing about the nodes.
+        // This machine's programs and files may differ from those on the nodes.
         return Ok(());
     }
     let mut place = Place::default();
@@ -62,7 +64,7 @@ pub(super) fn check_by_itself(kind: &str, parameters: &BTreeMap<String, String>)
 }
 
 impl Type {
-    /// What it says of itself, and what we want to know of every type like it.
+    /// Combines a type's own description with the parameters common to all types like `like`.
     fn new(name: &str, told: Description, like: &About) -> Self {
         let mut parameters: Vec<Wanted> = told.parameters.into_iter().map(Wanted::from).collect();
         parameters.extend(Self::from(like).parameters);

@@ -1,4 +1,4 @@
-//! How a machine is called in its cluster, and where it listens.
+//! A machine's node name and listen addresses.
 
 use crate::exit::{Exit, Failure};
 use quorum::service::admin::possible_name;
@@ -7,19 +7,20 @@ use quorum::service::node::Seat;
 use quorum_core::database::Key;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
-/// How this node is called, and where it listens.
+/// This node's name and listen addresses.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct ListenArgs {
     /// This machine's name in the cluster (default: its host name)
     #[arg(long = "name", value_name = "NAME", id = "node-name")]
     name: Option<String>,
-    /// Where the other nodes reach this one: an address for each network, with a port if it is not 3343
+    /// Where the other nodes reach this one: an address for each network, with a port if it is not
+    /// 3343
     #[arg(long = "address", value_name = "ADDRESS", id = "addresses")]
     addresses: Vec<String>,
 }
 
 impl ListenArgs {
-    /// This node's name.
+    /// Returns this node's name.
     pub(super) fn name(&self) -> Result<String, Failure> {
         if let Some(name) = &self.name {
             return Key::check_name(name).map(|()| name.clone()).map_err(|why| {
@@ -41,30 +42,31 @@ impl ListenArgs {
         Ok(short.to_owned())
     }
 
-    /// Has somebody typed one?
+    /// Returns whether `--name` was given.
     pub(super) const fn has_name(&self) -> bool {
         self.name.is_some()
     }
 
-    /// Has somebody typed where it listens?
+    /// Returns whether `--address` was given.
     pub(super) const fn has_addresses(&self) -> bool {
         !self.addresses.is_empty()
     }
 
-    /// Is it possible, as far as that shows while another service may have the ports?
+    /// Validates the arguments without binding the ports, which a running service may still hold.
     pub(super) fn check(&self) -> Result<(), Failure> {
         self.name()?;
         self.wanted().map(|_| ())
     }
 
-    /// Where it listens: this host's addresses, with ports that nobody else has. Its own service may have those of `held`.
+    /// Returns the listen addresses, after checking that they are local and their ports are free.
+    /// Addresses in `held` are not checked, because this node's service may be using them.
     pub(super) fn addresses(&self, held: &[SocketAddr]) -> Result<Vec<SocketAddr>, Failure> {
         let addresses = self.wanted()?;
         listen(addresses.iter().filter(|one| !held.contains(one)))?;
         Ok(addresses)
     }
 
-    /// The addresses that were typed, or else the one that this host uses for others.
+    /// Returns the given addresses, or by default this host's outgoing address.
     pub(super) fn wanted(&self) -> Result<Vec<SocketAddr>, Failure> {
         if self.addresses.is_empty() {
             let own = own_address().map_or_else(|| only(&addresses()), Ok)?;
@@ -73,7 +75,8 @@ impl ListenArgs {
         self.addresses.iter().map(|text| address(text)).collect()
     }
 
-    /// Does somebody want another name or another address than this machine has? What is not typed is as it is.
+    /// Compares the requested name and addresses with this machine's current ones. Omitted options
+    /// always match.
     pub(super) fn differs(&self, name: &str, seat: &Seat) -> Result<Option<Difference>, Failure> {
         if let Some(other) = self.name.as_ref().filter(|other| *other != name) {
             return Ok(Some(Difference {
@@ -91,21 +94,21 @@ impl ListenArgs {
     }
 }
 
-/// How a machine is, where somebody wants it otherwise.
+/// A mismatch between a machine's current and requested settings.
 pub(super) struct Difference {
-    /// What goes behind "this machine belongs to the cluster … already".
+    /// The text to append to "this machine belongs to the cluster … already".
     pub(super) but: String,
-    /// What changes it.
+    /// The command that changes the setting.
     pub(super) next: String,
 }
 
-/// Addresses, as people type them.
+/// Formats addresses as a comma-separated list.
 pub(super) fn texts(addresses: &[SocketAddr]) -> String {
     let texts: Vec<String> = addresses.iter().map(ToString::to_string).collect();
     texts.join(",")
 }
 
-/// An address as somebody types it, with the usual port where none is named.
+/// Parses an address, using the default port if none is given.
 pub(super) fn address(text: &str) -> Result<SocketAddr, Failure> {
     let whole = text.parse::<SocketAddr>().ok();
     let alone = text.parse::<IpAddr>().ok();
@@ -116,7 +119,8 @@ pub(super) fn address(text: &str) -> Result<SocketAddr, Failure> {
     })
 }
 
-/// Where this machine listens, if it has that address no more: the address, and those that it has.
+/// Finds a listen address that this machine no longer has, and returns it with the machine's
+/// current addresses.
 pub(super) fn lost_address(seat: &Seat) -> Option<(IpAddr, Vec<IpAddr>)> {
     let is_lost = |address: &&SocketAddr| {
         let bound = UdpSocket::bind((address.ip(), 0));
@@ -126,7 +130,7 @@ pub(super) fn lost_address(seat: &Seat) -> Option<(IpAddr, Vec<IpAddr>)> {
     Some((lost.ip(), addresses()))
 }
 
-/// Can a service listen there? Each address takes its port and the next one.
+/// Checks that a service can listen on `addresses`. Each needs its own port and the next one.
 pub(super) fn listen<'a>(
     addresses: impl IntoIterator<Item = &'a SocketAddr>,
 ) -> Result<(), Failure> {
@@ -140,7 +144,7 @@ pub(super) fn listen<'a>(
             Failure::usage(message, "--address 10.0.0.1 takes the usual one")
         })?;
         for port in [address.port(), next] {
-            // Closed again at once: the service opens them.
+            // Close the socket immediately, because the service binds the port itself.
             UdpSocket::bind((address.ip(), port)).map_err(|why| {
                 let message = format!("cannot listen at {}, UDP port {port}: {why}", address.ip());
                 let next = "name an address of this machine, and a port whose next one is free, too: --address 10.0.0.1:3343";
@@ -151,7 +155,7 @@ pub(super) fn listen<'a>(
     Ok(())
 }
 
-/// The address with which this host would speak to others. Nothing is sent.
+/// Returns this host's source address for outgoing traffic, without sending anything.
 fn own_address() -> Option<IpAddr> {
     let any = |from: &str, to: &str| {
         let socket = UdpSocket::bind(from).ok()?;
@@ -159,11 +163,11 @@ fn own_address() -> Option<IpAddr> {
         let own = socket.local_addr().ok()?.ip();
         (!own.is_unspecified() && !own.is_loopback()).then_some(own)
     };
-    // Documentation addresses: the kernel only looks up the way to them.
+    // These are documentation addresses. The kernel only looks up the route to them.
     any("0.0.0.0:0", "192.0.2.1:9").or_else(|| any("[::]:0", "[2001:db8::1]:9"))
 }
 
-/// This host's addresses but those that only it or its own cable knows.
+/// Returns this host's addresses, except loopback and link-local ones.
 fn addresses() -> Vec<IpAddr> {
     let interfaces = nix::ifaddrs::getifaddrs().into_iter().flatten();
     let addresses = interfaces.filter_map(|interface| {
@@ -178,7 +182,7 @@ fn addresses() -> Vec<IpAddr> {
     addresses.filter(|address| !is_local(address)).collect()
 }
 
-/// The one address of a host that has no way to the rest of the world.
+/// Returns the sole address of a host without a default route. Fails unless there is exactly one.
 fn only(addresses: &[IpAddr]) -> Result<IpAddr, Failure> {
     match addresses {
         [only] => Ok(*only),

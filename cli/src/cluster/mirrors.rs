@@ -1,4 +1,4 @@
-//! `qctl group create --mirror`: the devices and the nodes that nobody has to type.
+//! `qctl group create --mirror`: chooses the devices and nodes automatically.
 
 use super::host::Host;
 use crate::exit::Failure;
@@ -6,20 +6,20 @@ use quorum::kinds::mirror;
 use quorum::service::requests::Settings;
 use std::collections::BTreeSet;
 
-/// Other users of DRBD count from 0.
+/// The first minor number to assign. Other users of DRBD start at 0.
 const FIRST_MINOR: u16 = 100;
-/// What stands before the name of a DRBD resource that is taken over.
+/// The prefix that marks an existing DRBD resource to take over.
 const EXISTING: &str = "drbd:";
 
-/// A mirror that is ready to be a resource.
+/// A mirror with all the parameters that its resource needs.
 #[derive(Clone, Debug)]
 pub(super) struct Mirror {
     pub(super) minor: u16,
     pub(super) parameters: Vec<(String, String)>,
 }
 
-/// Gives each volume a device. A group that exists keeps its devices, so the same command can be
-/// typed again. Unless `settings` names the nodes, it names those of a cluster of two.
+/// Assigns a device to each volume. An existing group keeps its devices, so the command can be
+/// repeated. In a two-node cluster, adds both nodes to `settings` unless it already lists nodes.
 pub(super) fn plan(
     host: &Host,
     group: &str,

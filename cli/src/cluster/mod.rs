@@ -1,36 +1,38 @@
-//! The cluster's verbs: `qctl cluster`, `node`, `network`, `group`, `resource`, `config`, `status`, `events`, `plan`, and the service itself.
+//! The cluster commands: `qctl cluster`, `node`, `network`, `group`, `resource`, `config`,
+//! `status`, `events`, `plan`, and the service itself.
 //!
-//! | file | what it is |
-//! |---|---|
-//! | [`host`] | which host's files, and the way to its service |
-//! | [`remote`], [`ssh`] | the way to the service of another machine |
-//! | [`create`], [`join`] | a cluster begins, and grows |
-//! | [`place`], [`listen`] | the place that a machine has already; its name and addresses |
-//! | [`recover`] | it begins again from one copy of its database, or does without its disk |
-//! | [`witness`] | a third machine that hosts a quorum disk |
-//! | [`disk`] | it goes to another quorum disk |
-//! | [`hold`] | nobody touches its groups while a switch or an array is serviced |
-//! | [`start`], [`figures`] | the service as a process, and its metrics |
-//! | [`shutdown`], [`units`] | the end of a machine's groups when it shuts down, and the units of systemd for that |
-//! | [`address`] | where the cluster itself is reached |
-//! | [`upgrade`] | the cluster's protocol level, and mixed versions |
-//! | [`check`] | what needs attention before a node fails |
-//! | [`change`] | what every change may say, and how its outcome is told |
-//! | [`apply`], [`dry_run`] | the configuration as a file, and the plan of a change |
-//! | [`group`], [`resource`], [`node`], [`network`], [`config`] | the nouns that are changed |
-//! | [`parts`], [`slips`] | what a new group is made of, and what was meant by a command that starts nowhere |
-//! | [`mirrors`], [`copies`] | the devices of new mirrors; the copies of replicated groups |
-//! | [`times`] | spans and hours as people type them |
-//! | [`status`], [`events`], [`watch`], [`why`], [`plan`] | what is looked at |
-//! | [`console`] | the page in a browser |
-//! | [`access`] | HTTPS for other machines, and its tokens |
-//! | [`app`] | what a script that runs as a group learns about itself |
-//! | [`alert`], [`report`], [`destroy`] | who is notified of events; one file for support; the end of a cluster |
-//! | [`moments`], [`printed`], [`scripts`] | times of events; the output of failed commands; scripts of several lines |
-//! | [`advice`], [`quorum_advice`] | what to do about what is wrong |
+//! * [`host`]: a host's files, and the connection to its service.
+//! * [`remote`], [`ssh`]: the connection to another machine's service.
+//! * [`create`], [`join`]: creating a cluster and adding nodes.
+//! * [`local_seat`], [`listen`]: a machine's existing membership; its name and addresses.
+//! * [`recover`]: restarting a cluster from one database replica, or running without its disk.
+//! * [`witness`]: a third machine that hosts a quorum disk.
+//! * [`disk`]: moving to another quorum disk.
+//! * [`hold`]: suspending group management while a switch or an array is serviced.
+//! * [`start`], [`node_metrics`]: the service process and its metrics.
+//! * [`shutdown`], [`units`]: stopping a machine's groups at shutdown, and the systemd units for
+//!   that.
+//! * [`address`]: the cluster's own address.
+//! * [`upgrade`]: the cluster's protocol level, and mixed versions.
+//! * [`check`]: checking readiness for a node failure.
+//! * [`change`]: the options and output shared by all changes.
+//! * [`apply`], [`dry_run`]: the configuration as a file, and the plan of a change.
+//! * [`group`], [`resource`], [`node`], [`network`], [`config`]: commands that change these
+//!   objects.
+//! * [`parts`], [`command_check`]: a new group's resources; hints for a command that cannot start.
+//! * [`mirrors`], [`copies`]: the devices of new mirrors; the copies of replicated groups.
+//! * [`times`]: parsing durations and hours.
+//! * [`status`], [`events`], [`watch`], [`why`], [`plan`]: read-only commands.
+//! * [`console`]: the web console.
+//! * [`access`]: HTTPS for other machines, and its tokens.
+//! * [`app`]: state queries for a script that runs in a group.
+//! * [`alert`], [`report`], [`destroy`]: event notifications; a support file; destroying a cluster.
+//! * [`timestamps`], [`failure_output`], [`scripts`]: event times; the output of failed commands;
+//!   multi-line scripts.
+//! * [`advice`], [`quorum_advice`]: next steps for problems.
 //!
-//! Every verb but `serve`, `create` and `join` asks the service of its own node over a Unix socket, and prints what that
-//! returns.
+//! Every command except `serve`, `create` and `join` sends a request to the local node's service
+//! over a Unix socket and prints the reply.
 
 pub(crate) mod access;
 mod address;
@@ -135,11 +137,11 @@ enum Verb {
     Upgrade(upgrade::Args),
     /// Write one file for support: versions, configuration, events and timings of all nodes
     Report(report::Args),
-    /// End the cluster on every node, and release its quorum disk (dangerous)
+    /// Destroy the cluster on every node, and release its quorum disk (dangerous)
     Destroy(destroy::Args),
 }
 
-/// A verb about the whole cluster.
+/// Arguments of a subcommand that acts on the whole cluster.
 #[derive(clap::Args, Debug)]
 struct Whole {
     #[command(flatten)]
@@ -147,7 +149,7 @@ struct Whole {
 }
 
 impl Args {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.verb {
             Verb::Create(args) => args.run(context),

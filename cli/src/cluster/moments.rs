@@ -1,27 +1,27 @@
-//! Times of events: printed in local time with their offset, and read as people type them.
+//! Formats event times in local time with their offset, and parses times given by the user.
 
 use crate::args::duration;
 use crate::clock;
 use time::macros::format_description;
 use time::{Date, Month, OffsetDateTime, PrimitiveDateTime, Time, UtcOffset};
 
-/// The beginning of the period that somebody asks for.
+/// The start of the requested period.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Since {
-    /// In UTC as events have it, or a prefix of that. Such texts sort like their times.
+    /// A UTC time in the events' format, or a prefix of one. These strings sort chronologically.
     pub(super) utc: String,
-    /// It had a date and no offset, which means UTC.
+    /// Whether the input had a date but no offset, and was therefore read as UTC.
     pub(super) is_bare: bool,
 }
 
-/// The time of an event in this machine's zone, such as `2026-01-31T14:05:09.123+01:00`.
+/// Formats an event's time in this machine's time zone, such as `2026-01-31T14:05:09.123+01:00`.
 pub(super) fn local(utc: &str) -> String {
     let moment = with_offset(utc);
     let shown = moment.and_then(|moment| shown(moment, offset_at(moment)));
     shown.unwrap_or_else(|| utc.to_owned())
 }
 
-/// Whether local time differs from UTC at present.
+/// Returns whether local time currently differs from UTC.
 pub(super) fn has_zone() -> bool {
     !offset_at(OffsetDateTime::now_utc()).is_utc()
 }
@@ -37,7 +37,7 @@ fn shown(moment: OffsetDateTime, offset: UtcOffset) -> Option<String> {
     moment.checked_to_offset(offset)?.format(format).ok()
 }
 
-/// Reads the value of `--since`.
+/// Parses the value of `--since`.
 pub(super) fn since(text: &str) -> Result<Since, String> {
     let text = text
         .trim()
@@ -64,7 +64,7 @@ pub(super) fn since(text: &str) -> Result<Since, String> {
     })
 }
 
-/// Is it the beginning of an event's time, with a whole date at least?
+/// Returns whether `text` is a prefix of an event timestamp with at least a complete date.
 fn is_prefix(text: &str) -> bool {
     const FORM: &str = "0000-00-00T00:00:00.000";
     let is_like = |(byte, form): (u8, u8)| match form {
@@ -75,7 +75,7 @@ fn is_prefix(text: &str) -> bool {
     has_a_day && text.bytes().zip(FORM.bytes()).all(is_like)
 }
 
-/// `2026-01-31T14:05[:09[.123]]` followed by `Z` or an offset.
+/// Parses `2026-01-31T14:05[:09[.123]]` followed by `Z` or an offset.
 fn with_offset(text: &str) -> Option<OffsetDateTime> {
     let (date, rest) = text.split_once('T')?;
     let (time, zone) = rest.split_at(rest.find(['Z', '+', '-'])?);
@@ -111,7 +111,7 @@ fn time_of_day(text: &str) -> Option<Time> {
     Time::from_hms_milli(hour, minute, second, milli).ok()
 }
 
-/// `today`, `yesterday`, or the last time that the local clock showed `14:05`.
+/// Parses `today`, `yesterday`, or a local time such as `14:05`, meaning its latest occurrence.
 fn recent(text: &str, now: OffsetDateTime) -> Option<OffsetDateTime> {
     let now = now.checked_to_offset(offset_at(now))?;
     let (time, is_yesterday) = match text {
@@ -124,7 +124,7 @@ fn recent(text: &str, now: OffsetDateTime) -> Option<OffsetDateTime> {
     } else {
         now.date()
     };
-    // Summer time may have begun or ended since then.
+    // Daylight saving time may have started or ended since then.
     let then = PrimitiveDateTime::new(date, time);
     Some(then.assume_offset(offset_at(then.assume_offset(now.offset()))))
 }

@@ -1,4 +1,4 @@
-//! `qctl network`: where nodes hear each other, and where clients find groups.
+//! `qctl network`: the networks over which nodes reach each other and clients reach groups.
 
 use super::change::Change;
 use super::host::{Host, LOOK_MAX};
@@ -52,7 +52,7 @@ struct One {
 struct Set {
     /// The network
     network: String,
-    /// What it carries: addresses of groups, messages between nodes, both, or neither
+    /// What the network carries: addresses of groups, messages between nodes, both, or neither
     #[arg(long = "for", value_name = "WHOM", value_parser = ["clients", "cluster", "both", "nothing"])]
     purpose: String,
     #[command(flatten)]
@@ -61,9 +61,9 @@ struct Set {
 
 #[derive(clap::Args, Debug)]
 struct Add {
-    /// Its new name
+    /// The new network's name
     network: String,
-    /// Its addresses, such as 10.0.0.0/24
+    /// The network's address range, such as 10.0.0.0/24
     prefix: String,
     #[command(flatten)]
     change: Change,
@@ -78,7 +78,7 @@ struct Named {
 }
 
 impl Args {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.verb {
             Verb::List(host) => {
@@ -128,10 +128,10 @@ fn networks(host: &Host) -> Result<Vec<Network>, Failure> {
     host.ask(&GetNetworks {}, LOOK_MAX)
 }
 
-/// Networks, each with the nodes that do not stand there as they should.
+/// A list of networks, each with the nodes that have a problem on it.
 struct Networks {
     all: Vec<Network>,
-    /// With all nodes.
+    /// Whether to list healthy nodes as well.
     in_full: bool,
 }
 

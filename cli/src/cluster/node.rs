@@ -32,7 +32,7 @@ enum Verb {
     List(Host),
     /// Show one node
     Show(One),
-    /// Rename a node, or change its addresses or its room for groups
+    /// Rename a node, or change its addresses or its capacity for groups
     Set(Set),
     /// Drain a node: move its groups and the quorum disk away, and give it no new groups
     Pause(Pause),
@@ -66,7 +66,8 @@ struct Named {
 struct Set {
     /// The node
     node: String,
-    /// name=NEW, and address=ADDRESS: with commas for several networks; or memory=SIZE and processors=N
+    /// name=NEW and address=ADDRESS (comma-separated for several networks); or memory=SIZE and
+    /// processors=N
     #[arg(required = true, value_name = "KEY=VALUE", value_parser = super::config::pair)]
     settings: Vec<(String, String)>,
     #[command(flatten)]
@@ -110,7 +111,7 @@ struct Leave {
 struct Evict {
     /// The node
     node: String,
-    /// Do it
+    /// Confirm the eviction
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -118,7 +119,7 @@ struct Evict {
 }
 
 impl Args {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.verb {
             Verb::List(host) => {
@@ -200,7 +201,7 @@ fn set(context: &mut Context, change: &Change, settings: &SetNode) -> Result<Exi
     Ok(Exit::Done)
 }
 
-/// The settings that say what groups may take on a node.
+/// The settings that define a node's capacity for groups.
 const ROOM: [&str; 2] = ["memory", "processors"];
 
 fn set_room(context: &mut Context, args: Set) -> Result<Exit, Failure> {
@@ -232,7 +233,7 @@ fn set_room(context: &mut Context, args: Set) -> Result<Exit, Failure> {
     )
 }
 
-/// What somebody has typed behind `node set`.
+/// Parses the settings of `node set`.
 fn node_settings(node: String, typed: &[(String, String)]) -> Result<SetNode, Failure> {
     let mut settings = SetNode {
         node,
@@ -256,7 +257,7 @@ fn node_settings(node: String, typed: &[(String, String)]) -> Result<SetNode, Fa
     Ok(settings)
 }
 
-/// The node that was named, or the one whose service answers.
+/// Returns the given node, or by default the node of the connected service.
 fn named(node: Option<String>, host: &Host) -> Result<String, Failure> {
     if let Some(node) = node {
         return Ok(node);

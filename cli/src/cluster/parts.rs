@@ -1,4 +1,5 @@
-//! What a new group is made of, as people type it: disks, then addresses, then the services on them.
+//! Builds a new group's resources from the command line: disks, then addresses, then the services
+//! that depend on them.
 
 use super::config::pair;
 use super::guest::{NewGuest, wrong};
@@ -11,21 +12,23 @@ use quorum::service::requests::{NewResource, Settings};
 use quorum_core::migration::GUEST;
 use std::path::{Path, PathBuf};
 
-/// The options of `qctl group create` that make resources.
+/// The options of `qctl group create` that define resources.
 #[derive(clap::Args, Debug)]
 #[command(next_help_heading = "What it runs, in this order")]
 #[command(group = clap::ArgGroup::new("mounts").args(["disks", "volumes"]).multiple(true))]
 pub(super) struct Parts {
-    /// An empty volume on two nodes, which DRBD mirrors, and its mount point; `drbd:NAME:/MOUNT` takes a mirror over. Without a mount point it is a disk of the virtual machine
+    /// An empty volume on two nodes for DRBD to mirror, and its mount point; `drbd:NAME:/MOUNT`
+    /// takes over an existing mirror. Without a mount point, the volume is a disk of the virtual
+    /// machine
     #[arg(long = "mirror", value_name = "VOLUME:/MOUNT", value_parser = volume)]
     volumes: Vec<Disk>,
-    /// With --mirror: the volumes are those of a deleted group, and this node's data is kept
+    /// With --mirror: reuse the volumes of a deleted group, and keep the data on NODE
     #[arg(long, value_name = "NODE", requires = "volumes")]
     from: Option<String>,
     /// Accept that the other node's volume is overwritten
     #[arg(long, requires = "from")]
     yes: bool,
-    /// The mirrors of those volumes, once they are planned.
+    /// The mirrors of `volumes`, once they are planned.
     #[arg(skip)]
     mirrors: Vec<Mirror>,
     /// A shared disk and its mount point; `quorum:/srv/web` uses the free space of the quorum disk
@@ -34,10 +37,11 @@ pub(super) struct Parts {
     /// Create this file system if the disk is empty
     #[arg(long, value_name = "TYPE", requires = "mounts")]
     format: Option<String>,
-    /// For a volume: the disk below it, which is reserved to fence other nodes; `none` turns fencing off, and for a virtual machine accepts what cannot be reserved
+    /// For a volume: the underlying disk, which is reserved to fence other nodes; `none` turns
+    /// fencing off, and for a virtual machine accepts storage that cannot be reserved
     #[arg(long, value_name = "DISK")]
     fence: Option<String>,
-    /// An IP address for its clients
+    /// An IP address for the group's clients
     #[arg(long = "address", value_name = "IP/PREFIX")]
     addresses: Vec<String>,
     /// A PostgreSQL data directory, which is replicated to the other nodes, and parameters
@@ -53,7 +57,7 @@ pub(super) struct Parts {
     /// A virtual machine: a libvirt definition or the name of a guest of this host, and parameters
     #[arg(long, value_names = ["FILE", "KEY=VALUE"], num_args = 1..)]
     vm: Vec<String>,
-    /// That guest, once it has been read.
+    /// The guest of `--vm`, once it has been read.
     #[arg(skip)]
     pub(super) guest: Option<NewGuest>,
     /// A command that stays in the foreground
@@ -64,7 +68,7 @@ pub(super) struct Parts {
 #[derive(Clone, Debug)]
 struct Disk {
     disk: String,
-    /// Empty for a mirror that a guest uses as a disk.
+    /// The mount point. Empty for a mirror that a guest uses as a disk.
     at: PathBuf,
 }
 
@@ -114,7 +118,7 @@ impl Part {
     }
 }
 
-/// `disk`, `disk2`, `disk3`.
+/// Returns the name at `index` in a sequence such as `disk`, `disk2`, `disk3`.
 fn numbered(name: &str, index: usize) -> String {
     match index {
         0 => name.to_owned(),
@@ -196,13 +200,14 @@ impl Parts {
         Ok(())
     }
 
-    /// Whether the other nodes get copies of its data.
+    /// Returns whether the group's data is replicated to other nodes.
     pub(super) fn is_replicated(&self) -> bool {
         let has_standbys = self.agent.iter().any(|word| word == "standbys=yes");
         !self.volumes.is_empty() || !self.postgresql.is_empty() || has_standbys
     }
 
-    /// Each mirror, and the file system on it. DRBD itself keeps the other node away from that.
+    /// Returns each mirror and its file system, which needs no fencing because DRBD locks out the
+    /// other node.
     fn mirrored(&self) -> Vec<Part> {
         let mut parts = Vec::new();
         for (index, (volume, mirror)) in self.volumes.iter().zip(&self.mirrors).enumerate() {
@@ -227,7 +232,7 @@ impl Parts {
         parts
     }
 
-    /// The file systems that this one is mounted in.
+    /// Returns the file systems that contain the mount point of `disk`.
     fn mounts_above(&self, disk: &Disk) -> Vec<String> {
         let others = self.disks.iter().chain(&self.volumes).enumerate();
         let above = others.filter(|(_, other)| {
@@ -236,8 +241,8 @@ impl Parts {
         above.map(|(index, _)| numbered("disk", index)).collect()
     }
 
-    /// The resources as the service takes them, each with what it needs. Their parameters are right as far as this program can
-    /// tell.
+    /// Returns the resources to send to the service, with their dependencies. Their parameters are
+    /// validated as far as is possible locally.
     pub(super) fn resources(&self) -> Result<Vec<NewResource>, Failure> {
         let parts = self.parts()?;
         if parts.is_empty() {
@@ -287,7 +292,7 @@ impl Parts {
         Ok(disks)
     }
 
-    /// The resources that bring storage, each with its mount point or its device.
+    /// Returns the storage resources, each with its mount point or device.
     fn storage(&self) -> Vec<(String, PathBuf)> {
         let all = self.disks.iter().chain(&self.volumes).enumerate();
         let mounted = all.filter(|(_, disk)| disk.is_mounted());
@@ -303,8 +308,8 @@ impl Parts {
         mounted.chain(raw).collect()
     }
 
-    /// A guest needs only the resources that its storage is on: what it needs keeps it from moving
-    /// live.
+    /// Returns the guest's resource. It depends only on the resources that hold its storage,
+    /// because dependencies prevent live migration.
     fn guest(&self) -> Result<Option<Part>, Failure> {
         let Some(guest) = &self.guest else {
             if self.fence.is_some() && self.disks.is_empty() {
@@ -326,7 +331,7 @@ impl Parts {
         }
         let fence = match &self.fence {
             Some(fence) if self.disks.is_empty() => Some(fence.as_str()),
-            // The disks that are named are those below its file systems.
+            // The disks in `--fence` belong to the group's file systems, not to the guest.
             Some(fence) if fence.split(',').any(|one| one == "none") => {
                 vm::needs_waiver(&part.parameters.iter().cloned().collect()).then_some("none")
             }
@@ -339,7 +344,8 @@ impl Parts {
         Ok(Some(part))
     }
 
-    /// A mount below another one needs that. A `none` that the guest needs is not for them.
+    /// Returns the file system resources. A nested mount depends on its parent. A `--fence none`
+    /// that the guest needs does not apply to the file systems.
     fn disks(&self, guest: Option<&Part>) -> Vec<Part> {
         let is_guests =
             guest.is_some_and(|guest| guest.parameters.contains(&("fence".into(), "none".into())));
@@ -366,7 +372,7 @@ impl Parts {
             .map(|(index, unit)| Part::new(numbered("service", index), "unit", &[("unit", unit)]))
             .collect();
         for word in &self.agent {
-            // Whatever has no "=" is the next agent.
+            // A word without "=" starts the next agent.
             if let Ok((name, value)) = pair(word) {
                 let agent = services.last_mut().filter(|part| part.kind != "unit");
                 let agent = agent.ok_or_else(|| {
@@ -412,7 +418,7 @@ mod tests {
         parts: Parts,
     }
 
-    /// Each resource as `name kind needs`.
+    /// Parses `line` and formats each resource as `name kind needs`.
     fn typed(line: &str) -> Vec<String> {
         let words = ["group"].into_iter().chain(line.split(' '));
         let line = Line::try_parse_from(words).unwrap_or_else(|why| panic!("{why}"));

@@ -1,9 +1,10 @@
-//! The place that this machine has in a cluster already, when somebody creates one here, or lets it join one.
+//! Handles this machine's existing seat when the operator creates or joins a cluster.
 //!
 //! ```text
-//!   it takes part      the same command typed again: unchanged; anything else: refused
-//!   it is out          it has left, or was evicted: it forgets the place, and gets another one
-//!   it is apart        it hears nobody, or cannot listen where it did: an invitation of the same cluster mends that
+//!   member     repeating the same command changes nothing; any other is refused
+//!   removed    the machine left or was evicted: it forgets its seat and gets a new one
+//!   isolated   it reaches no node, or cannot listen on its old address: an invitation
+//!              from the same cluster fixes that
 //! ```
 
 use super::host::{Host, LOOK_MAX};
@@ -17,20 +18,20 @@ use scsi::disk::Options;
 use std::io;
 use std::time::{Duration, Instant};
 
-/// A service that has just started hears the others within this time. One that is no node any more has heard so by then, its
-/// lease is over, and what it ran has ended.
+/// Time within which a newly started service reaches the other nodes. By then, an evicted node has
+/// learnt of its eviction, its lease has expired, and its groups have stopped.
 const HEARS_WITHIN: Duration = Duration::from_secs(15);
 
-/// A service that has said farewell has closed its ports by then.
+/// Time within which an exiting service closes its ports.
 const ENDS_WITHIN: Duration = Duration::from_secs(10);
 
-/// How this machine stands in its cluster.
+/// This machine's membership state in its cluster.
 pub(super) enum Standing {
-    /// It is a node.
+    /// The machine is an active node.
     Member(Box<Status>),
-    /// It had left, or the others say that it is no node any more. So it has forgotten the cluster.
+    /// The machine had left or was evicted, and has now forgotten the cluster.
     Out(Former),
-    /// It hears none of the others, for this reason.
+    /// The machine cannot reach any other node, for the given reason.
     Apart(Failure),
 }
 
@@ -42,12 +43,12 @@ pub(super) fn unreadable(why: &io::Error) -> Failure {
     )
 }
 
-/// The place that this machine has.
+/// Reads this machine's seat, if it has one.
 pub(super) fn seat(host: &Host) -> Result<Option<Seat>, Failure> {
     Seat::read(&host.places().state).map_err(|why| unreadable(&why))
 }
 
-/// Looks how it stands there. A service that does not run is started, unless the machine has left.
+/// Determines the membership state. Starts the service if necessary, unless the machine has left.
 pub(super) fn standing(
     context: &mut Context,
     host: &Host,
@@ -76,9 +77,10 @@ pub(super) fn standing(
             context.output.progress("");
             return Ok(Standing::Member(Box::new(status)));
         }
-        // Only the service knows whether the others still take this machine for a node. It ends when it has forgotten them.
+        // Only the service knows whether this machine is still a member. It exits once it has
+        // forgotten the cluster.
         match host.ask(&ForgetCluster {}, LOOK_MAX) {
-            // Its answer may be lost when it ends.
+            // The reply may be lost when the service exits.
             Ok(_)
             | Err(Failure {
                 exit: Exit::Unknown,
@@ -100,9 +102,10 @@ pub(super) fn standing(
     }
 }
 
-/// Waits until a service that has forgotten its cluster has ended.
+/// Waits for the service to exit after it has forgotten its cluster.
 fn wait_for_end(host: &Host, seat: &Seat) -> Result<(), Failure> {
-    // It closes its socket first, and its ports when its process ends. Whoever else has one of them is named when it is opened.
+    // The service closes its socket first, and its ports on exit. If another process holds a port,
+    // that is reported when the port is next opened.
     let until = Instant::now() + ENDS_WITHIN;
     while start::answers(host) || listen(&seat.listen).is_err() && Instant::now() < until {
         std::thread::sleep(Duration::from_millis(10));
@@ -121,30 +124,30 @@ fn wait_for_end(host: &Host, seat: &Seat) -> Result<(), Failure> {
     ))
 }
 
-/// Is this another name for the disk with this world-wide name?
+/// Returns whether `disk` has the world-wide name `wwid`.
 pub(super) fn is_disk(context: &Context, disk: &str, wwid: &str) -> bool {
     let found = crate::disk::opening::refuse_missing(disk)
         .and_then(|()| crate::disk::opening::open(disk, &context.global, &Options::default()));
     found.is_ok_and(|found| found.identity.wwid.as_deref() == Some(wwid))
 }
 
-/// Why a machine that takes part in a cluster gets no other place.
+/// Returns the error for a machine that is already a member of a cluster.
 pub(super) fn taken(cluster: &str, but: &str, next: &str) -> Failure {
     let message = format!("this machine belongs to the cluster {cluster} already{but}");
     Failure::new(Exit::Unsafe, message, next)
 }
 
-/// What leads out of the cluster.
+/// Advice on how to leave the cluster.
 pub(super) const TO_LEAVE: &str = "qctl status; to leave it: qctl node leave";
 
-/// The cluster that this machine has forgotten to join another one, or the same one anew.
+/// A cluster that this machine has forgotten in order to join another one, or to rejoin.
 pub(super) struct Former {
     cluster: String,
     aside: SetAside,
 }
 
 impl Former {
-    /// Says what has become of the place there. It is the machine's again if that has got no new one.
+    /// Restores the old seat if the machine did not get a new one, and reports what happened to it.
     pub(super) fn settle(self, context: &mut Context) {
         let Self { cluster, aside } = self;
         context.output.message(&match aside.take_back() {
@@ -159,13 +162,13 @@ impl Former {
     }
 }
 
-/// Gives this machine another seat, and its service, if that runs, a new life with it.
+/// Gives this machine a new seat. A running service starts a new incarnation with it.
 pub(super) fn take(host: &Host, reseat: &Reseat) -> Result<(), Failure> {
     let state = host.places().state;
     if start::answers(host) {
         host.ask(reseat, LOOK_MAX)?;
         wait_for_restart(host, &reseat.seat);
-        // If the new life did not come about, that tells why.
+        // If the restart failed, this call reports why.
         return start::service(host);
     }
     let ready = if reseat.anew {
@@ -184,7 +187,7 @@ pub(super) fn take(host: &Host, reseat: &Reseat) -> Result<(), Failure> {
 /// Waits, for a limited time, until the service has restarted with this seat.
 pub(super) fn wait_for_restart(host: &Host, seat: &Seat) {
     let until = Instant::now() + ENDS_WITHIN;
-    // The seat is written when the old life is over.
+    // The service writes the seat once its old incarnation has stopped.
     let is_taken = || {
         let now = Seat::read(&host.places().state).ok().flatten();
         now.is_some_and(|now| now == *seat)

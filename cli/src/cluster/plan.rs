@@ -1,4 +1,4 @@
-//! `qctl plan`: what would happen, by the planner that would do it.
+//! `qctl plan`: predicts the effect of a failure, using the cluster's real planner.
 
 use super::host::{Host, LOOK_MAX};
 use crate::Context;
@@ -54,7 +54,7 @@ enum What {
 }
 
 impl Args {
-    /// Prints it.
+    /// Prints the prediction.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let plan = match self.what {
             What::Node { node, host } => host.ask(&PlanNodeFails { node }, LOOK_MAX),

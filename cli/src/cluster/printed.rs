@@ -1,4 +1,4 @@
-//! What failed commands printed last, for `qctl status` and `qctl why`.
+//! The last output of failed commands, for `qctl status` and `qctl why`.
 
 use super::host::{Host, LOOK_MAX};
 use super::moments;
@@ -10,14 +10,14 @@ use quorum::service::requests::{FailedOutput, GetOutput};
 use serde_json::{Value, json};
 use std::io::{self, Write};
 
-/// `status` shows the output of at most this many resources.
+/// Maximum number of resources whose output `status` shows.
 const IN_STATUS_MAX: usize = 3;
 
 /// The output that this user may see.
 #[derive(Clone, Default)]
 pub(super) struct Printed {
     outputs: Vec<FailedOutput>,
-    /// A command has failed, and this user may not see what it printed.
+    /// Whether a command has failed whose output this user may not see.
     is_withheld: bool,
 }
 
@@ -27,7 +27,8 @@ fn has_failed(group: &Group) -> bool {
     has_command && group.wanted && is_wrong
 }
 
-/// The groups whose commands may have failed, each with its reason. Output changes only with these.
+/// Returns the groups whose commands may have failed, each with its reason. The output changes only
+/// when this list does.
 pub(super) fn failures(status: &Status) -> Vec<(String, String)> {
     let failed = status.groups.iter().filter(|group| has_failed(group));
     failed
@@ -36,7 +37,8 @@ pub(super) fn failures(status: &Status) -> Vec<(String, String)> {
 }
 
 impl Printed {
-    /// Of the resources that are failed now. A healthy cluster is asked nothing.
+    /// Fetches the output of currently failed resources. Sends no request if the cluster is
+    /// healthy.
     pub(super) fn of_failed(host: &Host, status: &Status) -> Self {
         let failed: Vec<&Group> = status.groups.iter().filter(|one| has_failed(one)).collect();
         if failed.is_empty() {
@@ -55,7 +57,8 @@ impl Printed {
         printed
     }
 
-    /// Of the latest failures of these groups and resources, even if they run again.
+    /// Fetches the output of the latest failures of the named groups and resources, even if they
+    /// are running again.
     pub(super) fn of_named(host: &Host, status: &Status, names: &[&str]) -> Self {
         let is_named = |group: &str, resource: &str| {
             names.contains(&group) || names.contains(&format!("{group}.{resource}").as_str())
@@ -74,7 +77,7 @@ impl Printed {
         printed
     }
 
-    /// An error hides nothing else: the service may be of an earlier version.
+    /// Requests the output. Errors are not fatal, because the service may be an earlier version.
     fn ask(host: &Host, groups: &[&Group]) -> Self {
         let group = match groups {
             [only] => Some(only.name.clone()),

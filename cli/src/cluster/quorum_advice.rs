@@ -10,7 +10,7 @@ fn unresponsive(status: &Status) -> impl Iterator<Item = &SetDisk> {
     disks.filter(|one| one.state == "not-responding")
 }
 
-/// The steps while there is an owner, which can replace a disk.
+/// Returns the steps for a cluster that has an owner, and can therefore replace a disk.
 pub(super) fn with_owner(status: &Status) -> impl Iterator<Item = String> {
     unresponsive(status).filter_map(|one| {
         let disk = quoted(short(&one.disk));
@@ -36,7 +36,7 @@ pub(super) fn with_owner(status: &Status) -> impl Iterator<Item = String> {
     })
 }
 
-/// The steps while there is no owner. Nothing that changes the cluster works then, except a recovery.
+/// Returns the steps for a cluster without an owner, where recovery is the only possible change.
 pub(super) fn without_owner(status: &Status) -> Vec<String> {
     let others = status
         .nodes
@@ -78,7 +78,7 @@ pub(super) fn without_owner(status: &Status) -> Vec<String> {
     steps
 }
 
-/// A node that has left is away on purpose.
+/// Returns whether a node is offline without having left on purpose.
 pub(super) fn is_missed(node: &NodeStatus) -> bool {
     node.state == "offline" && !node.leaving
 }

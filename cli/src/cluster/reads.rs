@@ -1,4 +1,4 @@
-//! Reads that are shown to the user: a warning if they may be stale, and `--latest`.
+//! Read consistency for user-facing commands: warnings about stale data, and `--latest`.
 
 use super::host::{Host, LOOK_MAX};
 use crate::Context;
@@ -17,7 +17,7 @@ pub(super) struct Read {
 }
 
 impl Read {
-    /// Sends the request, and warns if its answer may be stale.
+    /// Sends the request, and warns if the reply may be stale.
     pub(super) fn ask<R: Request>(
         &self,
         context: &mut Context,
@@ -42,7 +42,7 @@ impl Host {
     }
 }
 
-/// Tells the user when a node's answers become stale, and when they are current again.
+/// Reports when a node's replies become stale, and when they are current again.
 #[derive(Default)]
 pub(super) struct Staleness {
     is_stale: bool,
@@ -50,7 +50,7 @@ pub(super) struct Staleness {
 
 impl Staleness {
     pub(super) fn check(&mut self, host: &Host, context: &mut Context) {
-        // Every read has the mark, and this one costs the service least.
+        // Every reply has the staleness flag, and this request is the cheapest for the service.
         let Ok(reading) = host.client().read(&GetWaiting::default(), LOOK_MAX) else {
             return;
         };

@@ -1,4 +1,4 @@
-//! `qctl cluster recover`: after a catastrophe, a new log is made from one copy of the database.
+//! `qctl cluster recover`: disaster recovery, which creates a new log from one database replica.
 
 use super::create::{not_a_node, wait_for_owner};
 use super::host::{Host, LOOK_MAX};
@@ -17,7 +17,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// Whoever lives is heard within this time.
+/// Time within which every live node becomes reachable.
 const LISTENS_MAX: Duration = Duration::from_secs(60);
 
 /// `qctl cluster recover`.
@@ -48,7 +48,8 @@ pub(super) struct Args {
     /// Run the groups on this machine without the quorum disk, until the disk responds again
     #[arg(long, conflicts_with_all = ["disk", "from", "token", "wwid", "dry_run"])]
     no_disk: bool,
-    /// This node is off, and is emptied or invited anew before it sees a disk again; for a set of disks
+    /// For a set of disks: confirm that NODE is off, and will be wiped or invited again before it
+    /// next sees a disk
     #[arg(long, value_name = "NODE", conflicts_with = "no_disk")]
     without: Vec<String>,
     #[command(flatten)]
@@ -58,8 +59,8 @@ pub(super) struct Args {
 }
 
 impl Args {
-    /// Has every node that is on give the disks of the set up, and waits until this machine's service has ended.
-    /// Returns the nodes that have agreed; none after a dry run.
+    /// Makes every running node give up the disk set, and waits for this machine's service to exit.
+    /// Returns the nodes that agreed, or `None` after a dry run.
     fn agree(&self, context: &mut Context) -> Result<Option<Vec<String>>, Failure> {
         start::service(&self.host)?;
         let mut wish = GiveUpDisks {
@@ -104,7 +105,7 @@ impl Args {
         wish.binds = true;
         let agreed = when_ready(context, || self.host.ask(&wish, LISTENS_MAX))?.copies;
         wish.ends = true;
-        // A service that does not end is reported by the next step.
+        // If the service does not exit, the next step reports that.
         let _may_end_first = self.host.ask(&wish, LOOK_MAX);
         let until = Instant::now() + LOOK_MAX;
         while start::answers(&self.host) && Instant::now() < until {
@@ -113,7 +114,8 @@ impl Args {
         Ok(Some(agreed.into_keys().collect()))
     }
 
-    /// This node asks the nodes of its own copy. The copy of `--from` may have more.
+    /// Checks that every node in the recovered replica has agreed or is excluded. This node queried
+    /// only the nodes in its own replica, and the one from `--from` may have more.
     fn check_all_agree(&self, recovery: &Recovery, agreed: &[String]) -> Result<(), Failure> {
         let is_settled = |node: &str| agreed.iter().chain(&self.without).any(|one| one == node);
         let Some(node) = recovery.nodes().find(|node| !is_settled(node)) else {
@@ -128,7 +130,7 @@ impl Args {
         ))
     }
 
-    /// Makes the log, and starts this machine's service on it.
+    /// Creates the log and starts this machine's service on it.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         if self.no_disk {
             return alone(context, &self.host, self.consent.yes);
@@ -180,7 +182,8 @@ impl Args {
         };
         let seat = recovery.finish(&log).map_err(|why| not_a_node(&why))?;
         start::service(&self.host)?;
-        // Whoever recovers has ended the service everywhere: there is no other node to wait for, nor a network to it.
+        // The operator has stopped the service on all nodes, so do not wait for other nodes or for
+        // a network.
         let wish = ReturnToCluster {
             alone: true,
             from_disk: false,
@@ -200,7 +203,7 @@ impl Args {
     }
 }
 
-/// Asks again for as long as the service still listens for the other nodes.
+/// Retries `ask` while the service is still listening for the other nodes.
 fn when_ready<T>(
     context: &mut Context,
     ask: impl Fn() -> Result<T, Failure>,
@@ -219,7 +222,7 @@ fn when_ready<T>(
     }
 }
 
-/// Does without the disk, on this machine alone.
+/// Runs the cluster on this machine alone, without the quorum disk.
 fn alone(context: &mut Context, host: &Host, yes: bool) -> Result<Exit, Failure> {
     start::service(host)?;
     when_ready(context, || host.ask(&GoAlone { yes }, LOOK_MAX))?;

@@ -1,4 +1,4 @@
-//! `qctl --ssh HOST`: which commands work from another machine, and the one connection that they use.
+//! `qctl --ssh HOST`: decides which commands can run remotely, and holds their shared connection.
 
 use super::host::Host;
 use super::ssh::{Tunnel, check_destination};
@@ -8,7 +8,7 @@ use clap::ArgMatches;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// The commands that need nothing of a node except its service, by their first words.
+/// Prefixes of the commands that need only a node's service.
 const FORWARDED: &[&[&str]] = &[
     &["access"],
     &["alert"],
@@ -44,11 +44,11 @@ fn remote() -> MutexGuard<'static, Option<Remote>> {
     REMOTE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// While this lives, every request of the process goes to the other machine.
+/// A guard that sends all of this process's requests to the remote machine until it is dropped.
 pub(crate) struct Redirection(());
 
 impl Redirection {
-    /// Begins it, or refuses a command that has to run on the machine itself.
+    /// Starts the redirection. Fails if the command must run on the remote machine itself.
     pub(crate) fn begin(destination: &str, command: &ArgMatches) -> Result<Self, Failure> {
         check_destination(destination)?;
         let (mut words, mut last) = (Vec::new(), command);
@@ -58,10 +58,11 @@ impl Redirection {
         }
         let has = |id| last.ids().any(|one| one == id);
         let is_local = match words[..] {
-            // It connects by itself, to one node after the other.
+            // The console manages its own connections, so that it can switch nodes.
             ["console"] => return Ok(Self(())),
             ["node", "leave"] => last.get_flag("shutdown"),
-            // Agents and programs describe themselves where they are installed.
+            // Agents and programs can describe themselves only on the machine where they are
+            // installed.
             ["resource", "kinds"] => has("kind"),
             _ => !FORWARDED.iter().any(|first| words.starts_with(first)),
         };
@@ -92,12 +93,12 @@ impl Drop for Redirection {
     }
 }
 
-/// The machine that was named with `--ssh`.
+/// Returns the destination given with `--ssh`.
 pub(super) fn destination() -> Option<String> {
     remote().as_ref().map(|remote| remote.destination.clone())
 }
 
-/// Where this process reaches the service whose socket has this path on its own machine.
+/// Maps the service's socket path on its own machine to the path that this process must connect to.
 pub(super) fn socket(there: &Path) -> PathBuf {
     let mut remote = remote();
     let Some(Remote {
@@ -107,7 +108,7 @@ pub(super) fn socket(there: &Path) -> PathBuf {
     else {
         return there.to_owned();
     };
-    // Commands that watch go on when the machine is back.
+    // Reconnect, so that watching commands resume when the machine is back.
     if tunnel.is_closed()
         && let Ok(again) = Tunnel::open_unattended(destination, there)
     {
@@ -116,7 +117,7 @@ pub(super) fn socket(there: &Path) -> PathBuf {
     tunnel.socket().to_owned()
 }
 
-/// Puts a failure into the words of somebody who is on another machine.
+/// Rewrites a failure's message and advice for a user on another machine.
 pub(super) fn explain(destination: &str, is_reached: bool, mut failure: Failure) -> Failure {
     if !is_reached {
         let message = format!("the connection to {destination} has ended");
@@ -131,7 +132,8 @@ pub(super) fn explain(destination: &str, is_reached: bool, mut failure: Failure)
     failure
 }
 
-/// The line that runs the typed command there. Its words pass two shells.
+/// Builds the ssh command line that runs the user's command remotely. Each word is quoted twice,
+/// because it passes through two shells.
 fn ssh_line(destination: &str, mut typed: impl Iterator<Item = String>) -> String {
     let mut line = format!("ssh {} qctl", quoted(destination));
     let mut are_options = true;

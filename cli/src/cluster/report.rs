@@ -1,4 +1,4 @@
-//! `qctl cluster report`: one file for support.
+//! `qctl cluster report`: collects diagnostics in one file for support.
 
 use super::host::Host;
 use crate::exit::{Exit, Failure};
@@ -12,7 +12,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The service waits less than this for a node that does not answer.
+/// Request timeout, longer than the service's own timeout for an unresponsive node.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(30);
 
 /// `qctl cluster report`.
@@ -26,20 +26,21 @@ Examples:
   qctl cluster report
   qctl cluster report - | gzip > report.json.gz")]
 pub(super) struct Args {
-    /// The file to make, or - for standard output; without it, qctl-report-CLUSTER-TIME.json
+    /// The file to create, or - for standard output (default: qctl-report-CLUSTER-TIME.json)
     file: Option<PathBuf>,
     #[command(flatten)]
     host: Host,
 }
 
 impl Args {
-    /// Asks every node, and writes the file.
+    /// Queries every node and writes the file.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         context.output.progress("asking every node");
         let report = self.host.ask(&GetReport {}, ANSWERS_WITHIN);
         context.output.progress("");
         let report = report?;
-        // A report is needed most when something does not work, so a check that fails is part of it.
+        // A report is needed most when something is broken, so record a failed check instead of
+        // aborting.
         let check = self.host.ask(&GetCheck::default(), ANSWERS_WITHIN);
         let mut document = json!(report);
         document["check"] =
@@ -68,7 +69,8 @@ impl Args {
     }
 }
 
-/// The cluster's name comes from another machine, and must not choose the folder.
+/// Returns the default file name. The cluster's name comes from another machine, so it is sanitised
+/// to keep it from selecting a directory.
 fn usual_name(cluster: &str) -> PathBuf {
     let cluster = cluster.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
     let now = clock::now().time.replace(['-', ':'], "");
@@ -76,7 +78,8 @@ fn usual_name(cluster: &str) -> PathBuf {
     format!("qctl-report-{cluster}-{now}Z.json").into()
 }
 
-/// Overwrites nothing, and follows no link that another user may have put into a shared folder.
+/// Writes a new file. Never overwrites a file, or follows a symlink that another user may have put
+/// in a shared directory.
 fn write_new(path: &Path, text: &str) -> io::Result<()> {
     let mut options = OpenOptions::new();
     let mut file = options

@@ -1,4 +1,4 @@
-//! `qctl resource`: what groups are made of.
+//! `qctl resource`: manages the resources in groups.
 
 use super::change::Change;
 use super::config::pair;
@@ -53,7 +53,7 @@ enum Verb {
     Clear(Named),
     /// Copy local files along with a resource when it moves
     Follow(Follow),
-    /// Stop copying those files
+    /// Stop copying files along with a resource
     Unfollow(Follow),
     /// List the resource types and their parameters
     Kinds(Kinds),
@@ -79,12 +79,12 @@ struct Named {
 
 #[derive(clap::Args, Debug)]
 struct Add {
-    /// Its group and its new name, such as web.cache
+    /// The group and the new resource's name, such as web.cache
     #[arg(value_name = "GROUP.RESOURCE")]
     resource: String,
-    /// Its type: `qctl resource kinds` lists them
+    /// The resource type; `qctl resource kinds` lists the types
     kind: String,
-    /// Parameters of its type, and settings
+    /// Type-specific parameters, and settings
     #[arg(value_name = "KEY=VALUE", value_parser = pair)]
     settings: Vec<(String, String)>,
     /// A resource of the same group that must be online first
@@ -126,12 +126,13 @@ struct Follow {
 
 #[derive(clap::Args, Debug)]
 struct Kinds {
-    /// Only this one; an agent (ocf:heartbeat:nginx) or a program (/usr/local/bin/queue) lists its own parameters
+    /// Only this type; an agent (ocf:heartbeat:nginx) or a program (/usr/local/bin/queue) lists its
+    /// own parameters
     kind: Option<String>,
 }
 
 impl Args {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.verb {
             Verb::List(host) => {
@@ -249,7 +250,7 @@ impl Set {
     }
 }
 
-/// What a type wants to know is held to it before anything is asked for.
+/// Validates parameters against the resource type before a change is requested.
 pub(super) fn check(
     name: &str,
     kind: &str,
@@ -271,7 +272,7 @@ pub(super) fn check(
 
 type Pairs = Vec<(String, String)>;
 
-/// Settings that every resource has, and what is a parameter of its type.
+/// Splits pairs into the settings common to all resources and the type-specific parameters.
 pub(super) fn parted(settings: Pairs) -> (Pairs, Pairs) {
     let fields = fields_of("resources");
     let is_setting = |(name, _): &(String, String)| {
@@ -281,30 +282,30 @@ pub(super) fn parted(settings: Pairs) -> (Pairs, Pairs) {
     settings.into_iter().partition(is_setting)
 }
 
-/// The group of a resource that there is, and its name there.
+/// Resolves an existing resource to its group and its name within that group.
 fn parts_of(host: &Host, resource: &str) -> Result<(String, String), Failure> {
     let one = find(host, resource)?;
     Ok((one.group, one.name))
 }
 
-/// What stands behind the group and its dot.
+/// Strips the `GROUP.` prefix from a resource name.
 fn below<'a>(resource: &'a str, group: &str) -> Option<&'a str> {
     resource.strip_prefix(group)?.strip_prefix('.')
 }
 
-/// One resource, as it stands and as it is.
+/// A resource's configuration and current state.
 #[derive(Serialize)]
 struct Resource {
     group: String,
     name: String,
     kind: String,
-    /// The node that is named for its group.
+    /// The node to which the resource's group is assigned.
     node: Option<String>,
     state: String,
     why: Option<String>,
     needs: Vec<String>,
     parameters: BTreeMap<String, String>,
-    /// What people have set; the rest has its default.
+    /// The explicitly configured settings. All others have their defaults.
     settings: BTreeMap<String, String>,
 }
 
@@ -355,10 +356,10 @@ fn find(host: &Host, name: &str) -> Result<Resource, Failure> {
     })
 }
 
-/// Resources, a line each.
+/// A list of resources, printed one per line.
 struct Resources {
     all: Vec<Resource>,
-    /// With all that is set.
+    /// Whether to print the dependencies, parameters and settings too.
     in_full: bool,
 }
 

@@ -1,7 +1,7 @@
-//! Shell scripts of several lines in a group's command: `sh -c $'cd /srv\nexec ./run'`.
+//! Multi-line shell scripts in a group's command: `sh -c $'cd /srv\nexec ./run'`.
 //!
-//! A value in the database is one line, in every version. So such a script is stored as an equivalent
-//! one of a single line, which lets the shell's `printf` restore it.
+//! In every version, a database value is a single line. A multi-line script is therefore stored as
+//! an equivalent one-liner that restores it with the shell's `printf`.
 
 use crate::exit::Failure;
 use quorum::kinds::COMMAND;
@@ -10,13 +10,14 @@ use std::collections::BTreeMap;
 
 const SHELLS: [&str; 6] = ["sh", "bash", "dash", "ash", "ksh", "zsh"];
 
-/// The value of the parameter `command` for these words.
+/// Encodes `words` as the value of the `command` parameter.
 pub(super) fn command(words: &[String]) -> Result<String, Failure> {
     let typed = joined(words)?;
     if !typed.contains(char::is_control) {
         return Ok(typed);
     }
-    // The service refuses a script that hands its work to another daemon, if it can read that script.
+    // Do not encode a script that hands its work to another daemon, so that the service can
+    // recognise and refuse it.
     let parameters = BTreeMap::from([("command".to_owned(), typed.clone())]);
     if by_settings(COMMAND, &parameters).is_some() {
         return Ok(typed);
@@ -41,7 +42,8 @@ fn joined(words: &[String]) -> Result<String, Failure> {
     })
 }
 
-/// The place of the word after a shell's `-c`. Something like `env` may come before the shell.
+/// Returns the index of the word after a shell's `-c`. A wrapper such as `env` may precede the
+/// shell.
 fn script_at(words: &[String]) -> Option<usize> {
     let is_shell = |word: &String| SHELLS.contains(&word.rsplit('/').next().unwrap_or(word));
     let shell = words.iter().position(is_shell)?;

@@ -1,7 +1,8 @@
-//! A machine that shuts down: its groups go to other machines, and what has nowhere to go stops in good order.
+//! Machine shutdown: moves groups to other nodes, and cleanly stops those that cannot move.
 //!
-//! systemd runs this before it stops anything that groups may need, and waits as long as it is told to: see
-//! `cli/dist/qctl-shutdown.service`. Elsewhere it is for the script that stops a machine.
+//! systemd runs this before it stops anything that groups may need, and extends its timeout on
+//! request; see `cli/dist/qctl-shutdown.service`. Without systemd, the machine's shutdown script
+//! should run it.
 
 use super::change::Change;
 use super::host::Host;
@@ -16,32 +17,33 @@ use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-/// The groups have this time to leave. systemd cuts off the power when a shutdown takes half an hour.
+/// Timeout for moving the groups away. systemd powers off if a shutdown takes half an hour.
 const LEAVE_MAX: Duration = Duration::from_mins(25);
 
-/// For the log.
+/// The reason recorded in the log.
 const WHY: &str = "the machine shuts down";
 
-/// From one look at what stops here to the next.
+/// Interval between checks for resources that are stopping on this machine.
 const LOOK: Duration = Duration::from_millis(250);
 
-/// Each resource has its own time to stop, and is ended when that is over. When none stops for this long, the cluster does not take the
-/// groups away: it may have no owner, or not hear this machine.
+/// How long to wait while no resource is stopping. After that, the cluster is evidently not moving
+/// the groups: it may have no owner, or be unable to reach this machine. A stopping resource has
+/// its own timeout, after which it is killed.
 const STILL_MAX: Duration = Duration::from_secs(10);
 
-/// The quorum disk is given away within this time, or not at all.
+/// Timeout for handing over the quorum disk.
 const HAND_OVER_MAX: Duration = Duration::from_secs(5);
 
-/// systemd hears this often that it has to wait…
+/// Interval between requests to systemd to extend its timeout.
 const TOLD_EVERY: Duration = Duration::from_secs(5);
 
-/// …and waits this long after the last time.
+/// How long systemd waits after each extension request.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What is left when the groups have gone, such as one that people hold, gets this time to stop.
+/// Grace period for anything still running after the groups have moved, such as a held group.
 const LAST_GRACE: Duration = Duration::from_secs(60);
 
-/// Ends what this machine runs, whatever comes of the rest.
+/// Leaves the cluster and stops everything that this machine runs, even if leaving fails.
 pub(super) fn shut_down(change: &Change, context: &mut Context) -> Result<Exit, Failure> {
     let socket = change.host.places().monitor();
     match leave(&change.host, &socket) {
@@ -64,11 +66,12 @@ pub(super) fn shut_down(change: &Change, context: &mut Context) -> Result<Exit, 
     Ok(Exit::Done)
 }
 
-/// Has the cluster take the groups away, and this node leave. Whoever starts its service brings it back. Else it says why not.
+/// Asks the cluster to move the groups away and let this node leave, and returns the reason if that
+/// fails. The node rejoins when its service is next started.
 fn leave(host: &Host, monitors: &Path) -> Result<Option<String>, String> {
     let asked = host.clone();
     let (answered, answer) = channel();
-    // Nobody waits for this thread when the cluster does not answer.
+    // The thread is abandoned if the cluster does not reply.
     std::thread::spawn(move || answered.send(ask_to_leave(&asked)));
     let began = Instant::now();
     let (mut stopped_at, mut told_at) = (began, None);
@@ -89,7 +92,7 @@ fn leave(host: &Host, monitors: &Path) -> Result<Option<String>, String> {
             extend(PATIENCE);
         }
     };
-    // Whoever gets the quorum disk from this machine need not wait for it.
+    // Wait for the quorum disk's hand-over, which lets the next owner take it without delay.
     let since = Instant::now();
     while since.elapsed() < HAND_OVER_MAX
         && host.status().is_ok_and(|status| status.role == "owner")
@@ -99,7 +102,7 @@ fn leave(host: &Host, monitors: &Path) -> Result<Option<String>, String> {
     Ok(warning)
 }
 
-/// Returns a warning if the other nodes cannot do without this one.
+/// Requests to leave. Returns a warning if the other nodes cannot continue without this one.
 fn ask_to_leave(host: &Host) -> Result<Option<String>, String> {
     let status = host.status().map_err(|why| why.message)?;
     let node = status.seen_by.clone();
@@ -113,7 +116,7 @@ fn ask_to_leave(host: &Host) -> Result<Option<String>, String> {
     if left.is_ok() || held.is_empty() {
         return left;
     }
-    // It may not leave with a group that people hold. The others go all the same.
+    // A node with a held group cannot leave. Move its other groups anyway.
     std::thread::scope(|scope| {
         for group in others {
             scope.spawn(|| {
@@ -125,14 +128,14 @@ fn ask_to_leave(host: &Host) -> Result<Option<String>, String> {
     Ok(None)
 }
 
-/// Those of this machine that people hold, and the others.
+/// Returns this machine's groups, split into held groups and the rest.
 fn groups_here(status: &Status) -> (Vec<&Group>, Vec<&Group>) {
     let here = status.groups.iter();
     let here = here.filter(|group| group.node.as_ref() == Some(&status.seen_by));
     here.partition(|group| group.held)
 }
 
-/// Does anything of a group stop on this machine at this moment, or does a guest migrate?
+/// Returns whether a resource is stopping or a guest is migrating on this machine.
 fn is_stopping(monitors: &Path) -> bool {
     let stops = |state: State| {
         matches!(
@@ -151,7 +154,8 @@ fn is_stopping(monitors: &Path) -> bool {
         .any(|socket| list(socket).unwrap_or(false))
 }
 
-/// A monitor names each resource by its assignment, its group and itself.
+/// Returns whether `resource` is an active migration endpoint. A monitor labels each resource with
+/// its assignment, group and name.
 fn migrates(resource: &quorum::monitor::Status) -> bool {
     let group = resource
         .assignment
@@ -161,7 +165,7 @@ fn migrates(resource: &quorum::monitor::Status) -> bool {
     is_alive && group.and_then(group_of_side).is_some()
 }
 
-/// systemd ends a unit that takes too long to stop, unless that says how long it will take.
+/// Extends the unit's stop timeout, after which systemd would kill it.
 fn extend(by: Duration) {
     let by = u32::try_from(by.as_micros()).unwrap_or(u32::MAX);
     let _not_of_systemd = sd_notify::notify(&[NotifyState::ExtendTimeoutUsec(by)]);

@@ -1,6 +1,7 @@
-//! The likely slips of somebody who types a command for a group.
+//! Detects common mistakes in a group's command.
 //!
-//! The program may be on other nodes only. So nothing is refused but what starts nowhere.
+//! The program may be installed only on other nodes, so a command is rejected only if it cannot
+//! start on any node.
 
 use quorum::kinds::{Outcome, Trouble, argv};
 use std::collections::BTreeMap;
@@ -9,10 +10,10 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-/// The kernel looks no further for the end of a script's first line.
+/// Maximum length in bytes of a script's first line that the kernel reads.
 const FIRST_LINE_MAX: u64 = 256;
 
-/// Is this command one that can start?
+/// Checks that the command could start.
 pub(super) fn check(parameters: &BTreeMap<String, String>) -> Outcome {
     let here = env::current_dir().unwrap_or_default();
     let home = env::home_dir().unwrap_or_default();
@@ -20,7 +21,7 @@ pub(super) fn check(parameters: &BTreeMap<String, String>) -> Outcome {
     slip.map_or(Ok(()), |why| Err(Trouble(why)))
 }
 
-/// What is wrong with it, for somebody who types it in this folder.
+/// Describes the mistake in `argv`, if any, for a user whose working directory is `here`.
 fn slip(argv: &[String], here: &Path, home: &Path) -> Option<String> {
     let program = argv.first()?;
     if let Some(path) = find(program) {
@@ -61,7 +62,7 @@ fn slip(argv: &[String], here: &Path, home: &Path) -> Option<String> {
     None
 }
 
-/// Where the program is, as the service finds it, which runs in `/`.
+/// Locates the program as the service would, whose working directory is `/`.
 fn find(program: &str) -> Option<PathBuf> {
     if program.contains('/') {
         let path = Path::new("/").join(program);
@@ -72,7 +73,8 @@ fn find(program: &str) -> Option<PathBuf> {
     paths.find(|path| path.is_file())
 }
 
-/// Then the kernel looks for a program whose name ends with a carriage return.
+/// Returns whether the script's `#!` line ends in CRLF. The kernel would treat the carriage return
+/// as part of the interpreter's name.
 fn ends_as_on_windows(program: &str) -> bool {
     let mut start = Vec::new();
     let script = find(program).and_then(|path| File::open(path).ok());

@@ -5,8 +5,9 @@
 //! ```
 //!
 //! Invariants:
-//! * ssh ends with this process, however that ends: the remote command reads a pipe that only this process holds;
-//! * the local socket has no name once it works, so no file is left behind.
+//! * ssh exits whenever this process does, because the remote command reads from a pipe that only
+//!   this process holds.
+//! * The local socket is unlinked once it works, so no file is left behind.
 
 use crate::exit::{Exit, Failure};
 use crate::words::quoted;
@@ -21,19 +22,20 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// Names another program than `ssh`, or options for it.
+/// Environment variable that replaces the `ssh` program or adds options to it.
 const COMMAND_VARIABLE: &str = "QCTL_SSH_COMMAND";
 
-/// The remote command prints this line. ssh has set up its forwarding by then.
+/// The line that the remote command prints. It shows that ssh has set up the forwarding.
 const READY: &str = "qctl-is-connected";
 
-/// A login shell may print this much before that line.
+/// Maximum number of bytes that a login shell may print before `READY`.
 const GREETING_BYTES_MAX: u64 = 1024 * 1024;
 
-/// A service answers the first request within this time.
+/// Timeout for the first request to the service.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
-/// A connection that others share is used, but this one never becomes it. A dead peer is noticed within six seconds.
+/// Options for ssh. It reuses a shared connection but never becomes the control master, and detects
+/// a dead peer within six seconds.
 const OPTIONS: [&str; 6] = [
     "-T",
     "-oControlMaster=no",
@@ -43,22 +45,23 @@ const OPTIONS: [&str; 6] = [
     "-oServerAliveCountMax=2",
 ];
 
-/// The forwarded socket of another machine's service. It is closed when this is dropped.
+/// The forwarded socket of another machine's service, closed on drop.
 #[derive(Debug)]
 pub(crate) struct Tunnel {
     socket: PathBuf,
-    /// Keeps the socket reachable without a name.
+    /// Keeps the socket reachable after it is unlinked.
     _handle: File,
     ssh: Ssh,
 }
 
 impl Tunnel {
-    /// Connects to the service at `remote` on that machine. ssh may ask for a password or a confirmation on the terminal.
+    /// Connects to the socket `remote` on `destination`. ssh may ask for a password or a
+    /// confirmation on the terminal.
     pub(crate) fn open(destination: &str, remote: &Path) -> Result<Self, Failure> {
         Self::open_with(destination, remote, &[])
     }
 
-    /// The same without any prompt, giving up soon on a machine that does not answer.
+    /// Connects like `open`, but never prompts and uses a short connection timeout.
     pub(crate) fn open_unattended(destination: &str, remote: &Path) -> Result<Self, Failure> {
         Self::open_with(
             destination,
@@ -67,12 +70,12 @@ impl Tunnel {
         )
     }
 
-    /// Where this process connects to reach the service.
+    /// Returns the local path of the forwarded socket.
     pub(crate) fn socket(&self) -> &Path {
         &self.socket
     }
 
-    /// Has ssh ended?
+    /// Returns whether ssh has exited.
     pub(crate) fn is_closed(&mut self) -> bool {
         !matches!(self.ssh.process.try_wait(), Ok(None))
     }
@@ -120,7 +123,7 @@ impl Tunnel {
     }
 }
 
-/// Refuses what ssh would read as an option, or as more than one name.
+/// Rejects a destination that ssh would read as an option or as more than one name.
 pub(crate) fn check_destination(destination: &str) -> Result<(), Failure> {
     let is_odd = |letter: char| letter.is_whitespace() || letter.is_control();
     if destination.is_empty() || destination.starts_with('-') || destination.contains(is_odd) {
@@ -132,11 +135,12 @@ pub(crate) fn check_destination(destination: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The process of ssh.
+/// The ssh process.
 #[derive(Debug)]
 struct Ssh {
     process: Child,
-    /// Takes the forwarding out of a shared connection, which outlives the process.
+    /// The command that removes the forwarding from a shared connection, which outlives the
+    /// process.
     cancel: Command,
 }
 
@@ -159,7 +163,7 @@ impl Ssh {
         Ok(Self { process, cancel })
     }
 
-    /// Waits until the remote command runs, or ssh has ended.
+    /// Waits until the remote command runs. Returns false if ssh exits first.
     fn is_ready(&mut self) -> bool {
         self.process.stdout.as_mut().is_some_and(|output| {
             let lines = BufReader::new(output.take(GREETING_BYTES_MAX)).split(b'\n');
@@ -172,14 +176,14 @@ impl Ssh {
 
 impl Drop for Ssh {
     fn drop(&mut self) {
-        // It fails at once where no connection is shared.
+        // Without a shared connection, this command fails immediately.
         let _unshared = self.cancel.status();
         let _gone = self.process.kill();
         let _ended = self.process.wait();
     }
 }
 
-/// The ssh client, with the options that the environment gives it.
+/// Returns the ssh command, with any options from the environment.
 pub(crate) fn program() -> io::Result<Command> {
     let line = env::var(COMMAND_VARIABLE).unwrap_or_else(|_| "ssh".to_owned());
     let words = shlex::split(&line).unwrap_or_default();
@@ -191,7 +195,8 @@ pub(crate) fn program() -> io::Result<Command> {
     Ok(command)
 }
 
-/// A folder that only this user can enter. It is in /tmp because the path of a socket must be short and, for ssh, without a colon.
+/// A temporary directory that only this user can access. It is in /tmp because a socket's path must
+/// be short and, for ssh, contain no colon.
 struct Folder(PathBuf);
 
 impl Folder {

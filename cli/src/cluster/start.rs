@@ -1,4 +1,4 @@
-//! The service of a node, as a process.
+//! Runs and starts a node's service process.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -26,13 +26,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// A service that was started answers within this time.
+/// Timeout for a newly started service to respond.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
 
-/// So many groups are named.
+/// Maximum number of groups named in a remark.
 const GROUPS_MAX: usize = 5;
 
-/// What a service says that was started without systemd.
+/// The log file of a service that was started without systemd.
 const LOG: &str = "service.log";
 
 /// `qctl serve`.
@@ -46,9 +46,9 @@ pub(crate) struct Serve {
 }
 
 impl Serve {
-    /// Serves until it is told to stop.
+    /// Runs the service until it is asked to stop.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        // Before any other thread.
+        // Signals must be set up before any other thread starts.
         let interrupts = Interrupts::catch(context.output.is_json());
         let places = self.host.places();
         if self.host.host_files.is_none()
@@ -85,12 +85,12 @@ impl Serve {
             stopper.stop();
         });
         context.output.message("serving");
-        // READY=1 is for systemd; elsewhere nobody listens.
+        // READY=1 is for systemd, and has no effect without it.
         drop(sd_notify::notify(&[sd_notify::NotifyState::Ready]));
         if !service.run() {
             return Ok(Exit::Done);
         }
-        // As the same process: whoever keeps it, such as systemd, sees no end.
+        // Restart with `exec`, so that a supervisor such as systemd does not see the process exit.
         let why = Command::new("/proc/self/exe")
             .args(std::env::args_os().skip(1))
             .exec();
@@ -110,7 +110,7 @@ Examples:
   qctl cluster start --address 10.0.0.7
       this machine's address has changed; the other nodes are informed")]
 pub(super) struct Args {
-    /// Where the other nodes reach this machine from now on: an address for each network
+    /// This machine's new addresses for the other nodes, one for each network
     #[arg(long = "address", value_name = "ADDRESS")]
     addresses: Vec<String>,
     /// Start without a network link: every other machine is off, and stays off
@@ -124,9 +124,10 @@ pub(super) struct Args {
 }
 
 impl Args {
-    /// What was wanted runs again, and this machine takes part.
+    /// Rejoins the cluster and starts the groups that should be running.
     ///
-    /// It does not wait for groups. Many a group waits for another machine itself, on which the same command comes next.
+    /// Does not wait for the groups, because they may depend on another machine on which the
+    /// operator runs this command next.
     pub(super) fn run(&self, context: &mut Context) -> Result<Exit, Failure> {
         let Self {
             addresses,
@@ -155,7 +156,7 @@ impl Args {
             host.ask(&wish, LOOK_MAX)?;
         }
         if !addresses.is_empty() {
-            // Nobody hears it before that, and it hears nobody.
+            // The node cannot communicate with the others until they accept its new addresses.
             wait_for_membership(context, host)?;
         }
         let mut changed = change.ask(context, &StartCluster {})?;
@@ -170,7 +171,7 @@ impl Args {
         Ok(Exit::Done)
     }
 
-    /// This machine listens at other addresses from now on. Its service tells the others.
+    /// Changes this machine's listen addresses. The service then notifies the other nodes.
     fn go_there(&self) -> Result<(), Failure> {
         let host = &self.change.host;
         let listen: Result<Vec<SocketAddr>, Failure> =
@@ -193,7 +194,7 @@ impl Args {
     }
 }
 
-/// The groups that are to run and do not, or not yet.
+/// Returns remarks about the groups that should be running but are not online.
 fn not_online(groups: &[Group]) -> Vec<String> {
     let wanted = groups
         .iter()
@@ -214,7 +215,8 @@ fn not_online(groups: &[Group]) -> Vec<String> {
     .collect()
 }
 
-/// Sees to it that this host takes part in its cluster: also when its service did not run, or it had left. Was that so?
+/// Ensures that this host participates in its cluster. Returns whether it had left or its service
+/// was not running.
 pub(super) fn take_part(host: &Host) -> Result<bool, Failure> {
     let until = Instant::now() + ANSWERS_WITHIN;
     let mut had_left = false;
@@ -222,10 +224,10 @@ pub(super) fn take_part(host: &Host) -> Result<bool, Failure> {
         let asked = host.client().ask(&ReturnToCluster::default(), LOOK_MAX);
         match asked {
             Ok(asked) if asked.had_left => had_left = true,
-            // Its service starts again, and the answer may be lost when a life of it ends.
+            // The service is restarting, and the reply may be lost when the old incarnation stops.
             Err(AdminError::Broken(_)) if Instant::now() < until => had_left = true,
             Err(_) if had_left && Instant::now() < until => {}
-            // One of an older version does not know the question, and is asked nothing else.
+            // An older service does not know this request, so stop asking.
             Ok(_) | Err(_) => break,
         }
         std::thread::sleep(Duration::from_millis(20));
@@ -235,12 +237,12 @@ pub(super) fn take_part(host: &Host) -> Result<bool, Failure> {
     Ok(had_left || !runs)
 }
 
-/// Sees to it that this host's service runs, now and after the next boot.
+/// Ensures that this host's service runs, now and after the next boot.
 pub(super) fn service(host: &Host) -> Result<(), Failure> {
     if answers(host) {
         return Ok(());
     }
-    // The service would say so in a log, which nobody has looked for yet.
+    // Report these problems here, because the service would only write them to its log.
     match Seat::read(&host.places().state) {
         Ok(None) => {
             return Err(Failure::new(
@@ -261,7 +263,7 @@ pub(super) fn service(host: &Host) -> Result<(), Failure> {
                 return Err(Failure::new(Exit::CannotOpen, message, next));
             }
         }
-        // The service says what is wrong with it.
+        // The service itself reports an unreadable seat.
         Err(_) => {}
     }
     let under_systemd = host.host_files.is_none() && Path::new("/run/systemd/system").is_dir();
@@ -302,7 +304,7 @@ pub(super) fn service(host: &Host) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Does it run?
+/// Returns whether the service responds.
 pub(super) fn answers(host: &Host) -> bool {
     host.status().is_ok()
 }
@@ -320,7 +322,7 @@ fn enable() -> io::Result<()> {
     )))
 }
 
-/// A process of its own, for hosts without systemd and for those that are played.
+/// Spawns the service directly, for hosts without systemd and for simulated hosts.
 fn spawn(host: &Host) -> io::Result<Child> {
     let places = host.places();
     std::fs::create_dir_all(&places.state)?;
@@ -332,7 +334,7 @@ fn spawn(host: &Host) -> io::Result<Child> {
     command.arg("serve");
     if let Some(folder) = &host.host_files {
         command.arg("--host-files").arg(folder);
-        // The monitor and its resources learn of the folder from the environment.
+        // The monitor and its resources get the directory from the environment.
         command.env("QCTL_HOST_FILES", folder);
     }
     command
@@ -341,11 +343,11 @@ fn spawn(host: &Host) -> io::Result<Child> {
         .stdout(log.try_clone()?)
         .stderr(log)
         .process_group(0);
-    // Whoever started this program may end before the service does.
+    // The service may outlive the process that started it.
     command.spawn()
 }
 
-/// The last error in the log of a service that was started here.
+/// Returns the last error in the log of a directly spawned service.
 fn last_words(host: &Host) -> String {
     let log = std::fs::read_to_string(host.places().state.join(LOG)).unwrap_or_default();
     let mut lines = log.lines().rev();

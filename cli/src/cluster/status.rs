@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::time::Duration;
 
-/// Between two looks of `--watch`.
+/// Refresh interval of `--watch`.
 const AGAIN: Duration = Duration::from_secs(1);
 
 /// `qctl status`.
@@ -26,7 +26,7 @@ Exits with 0 if the cluster is healthy and with 36 if it is not, so it can serve
 as a monitoring check. Every node answers, even without the owner, the disk or a
 network. Problems come first in the output, and the next steps last.")]
 pub(crate) struct Args {
-    /// Print it again every second, until ^C
+    /// Refresh every second, until ^C
     #[arg(long, short)]
     watch: bool,
     #[command(flatten)]
@@ -34,7 +34,7 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// Prints it.
+    /// Prints the status.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let mut status = self.host.status()?;
         let (mut failed, mut printed) = (Vec::new(), Printed::default());
@@ -56,7 +56,7 @@ impl Args {
         }
     }
 
-    /// The service of this node may be started anew meanwhile.
+    /// Fetches the next status, retrying because the service may be restarting.
     fn next(&self, context: &mut Context) -> Status {
         loop {
             match self.host.status() {
@@ -135,7 +135,7 @@ impl Report for Page {
     }
 }
 
-/// Nodes, a line each.
+/// A list of nodes, printed one per line.
 pub(super) struct Nodes(pub(super) Vec<NodeStatus>);
 
 impl Report for Nodes {
@@ -189,10 +189,10 @@ impl Report for Nodes {
     }
 }
 
-/// Groups, a line each, and their resources where something is wrong.
+/// A list of groups, printed one per line, with their resources if there is a problem.
 pub(super) struct Groups {
     all: Vec<Group>,
-    /// With the resources of all.
+    /// Whether to list the resources of healthy groups too.
     in_full: bool,
 }
 
@@ -208,14 +208,14 @@ impl Groups {
     }
 }
 
-/// Has some of a group failed, though the rest may run on?
+/// Returns the name of a failed resource in `group`, whose other resources may still be running.
 pub(super) fn fault(group: &Group) -> Option<&String> {
     let mut resources = group.resources.iter();
     let failed = resources.find(|(_, one)| ["failed", "left over"].contains(&one.state.as_str()));
     failed.map(|(name, _)| name)
 }
 
-/// Has it something to say although it runs? What a command says is only how it is.
+/// Returns whether a running resource has a warning. A command's own message is only its status.
 fn has_warning(resource: &Resource) -> bool {
     // A guest that is stopped can still be defined in libvirt.
     (resource.state == "online" || resource.kind == quorum_core::migration::GUEST)
@@ -265,7 +265,7 @@ impl Report for Groups {
             let told = group.resources.iter();
             let told = told.filter(|(_, one)| is_told || has_warning(one));
             for (name, resource) in told {
-                // What the line of the group says is not said again.
+                // Do not repeat a reason that the group's line already shows.
                 let why = resource.why.iter().find(|why| !group.why.contains(*why));
                 let why = why.map(|why| format!("   {why}")).unwrap_or_default();
                 writeln!(page, "            {name:<10} {}{why}", resource.state)?;
@@ -275,7 +275,7 @@ impl Report for Groups {
     }
 }
 
-/// A span of time as people say it.
+/// Formats a duration for display.
 pub(super) fn span(ms: u64) -> String {
     let seconds = ms / 1000;
     match seconds {

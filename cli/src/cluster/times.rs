@@ -1,10 +1,11 @@
-//! Times as people type them: `stop_s=5m`, `failback=22-5`. The database has them in the one form that every version reads.
+//! Converts times such as `stop_s=5m` and `failback=22-5` to the database's canonical form, which
+//! every version can read.
 
 use crate::args::duration;
 use quorum::service::requests::Settings;
 use quorum_core::views::{Days, fields_of};
 
-/// The value as the database has it. What is no time, or none that can be read, stays as it was typed.
+/// Returns the canonical form of a setting. A value that is not a valid time is returned unchanged.
 pub(super) fn plain(name: &str, value: &str) -> String {
     let is_of_cluster = !name.contains('/') || name.starts_with("groups/");
     let field = name.rsplit('/').next().unwrap_or(name);
@@ -24,8 +25,8 @@ pub(super) fn plain(name: &str, value: &str) -> String {
     plain.unwrap_or_else(|| value.to_owned())
 }
 
-/// Splits `failback=Sat 22-5` into the two settings that the database has. Returns whether it named
-/// days; days alone mean all of their hours.
+/// Splits `failback=Sat 22-5` into the database's two settings. Returns whether the value included
+/// days. Days without hours mean the whole day.
 pub(super) fn split_failback(settings: &mut Settings) -> bool {
     let Some(typed) = settings.get("failback") else {
         return false;
@@ -49,7 +50,7 @@ fn seconds(typed: &str) -> Option<String> {
     (span.subsec_nanos() == 0).then(|| span.as_secs().to_string())
 }
 
-/// `22-5`, `22:00-5:00`
+/// Normalises a range of hours such as `22-5` or `22:00-5:00`.
 fn hours(typed: &str) -> Option<String> {
     let time = |text: &str| {
         let (hour, minute) = text.trim().split_once(':').unwrap_or((text.trim(), "0"));

@@ -1,6 +1,8 @@
-//! The units beside `qctl.service`, on a machine where nobody has installed them: one that was set up by hand, or with an earlier version.
+//! Installs the companion units of `qctl.service` on a machine that lacks them, because it was set
+//! up by hand or with an earlier version.
 //!
-//! Where they are there, `qctl.service` brings them, and nothing happens here. Else they are written to `/run`, which a boot empties.
+//! If the units are installed, `qctl.service` pulls them in and this module does nothing. Otherwise
+//! they are written to `/run`, which is cleared at boot.
 
 use quorum::monitor::has_home;
 use std::io;
@@ -13,13 +15,13 @@ use std::time::{Duration, Instant};
 const GROUPS: &str = "qctl-groups.service";
 const SHUTDOWN: &str = "qctl-shutdown.service";
 
-/// What they say.
+/// The name and contents of each unit.
 const TEXTS: [(&str, &str); 2] = [
     (GROUPS, include_str!("../../dist/qctl-groups.service")),
     (SHUTDOWN, include_str!("../../dist/qctl-shutdown.service")),
 ];
 
-/// Where systemd looks for them.
+/// The directories that systemd searches for units.
 const FOLDERS: [&str; 4] = [
     "/etc/systemd/system",
     "/run/systemd/system",
@@ -28,19 +30,22 @@ const FOLDERS: [&str; 4] = [
 ];
 const RUNTIME: &str = "/run/systemd/system";
 
-/// The program in their texts.
+/// The path of the program in the unit files.
 const PROGRAM: &str = "/usr/bin/qctl";
 
-/// The service waits no longer for systemd in all: what its machine runs has to hear of its lease.
+/// Total time that the service waits for systemd. It is short because running groups need their
+/// leases renewed.
 const ANSWERS_MAX: Duration = Duration::from_secs(1);
 
-/// A busy systemd has this long in the background.
+/// Timeout for a busy systemd to start the units in the background.
 const START_MAX: Duration = Duration::from_mins(2);
 
-/// Brings them if this process is `qctl.service`, before it starts a monitor.
+/// Installs and starts the units if this process is `qctl.service`. Must run before a monitor is
+/// started.
 ///
 /// # Errors
-/// What does not work. The groups run all the same, and a shutdown ends them without notice.
+/// Fails if the units cannot be installed or started. Groups still run, but a shutdown terminates
+/// them without notice.
 pub(super) fn bring() -> io::Result<()> {
     let ours = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let is_unit = ours.lines().any(|group| group.ends_with("/qctl.service"));
@@ -76,7 +81,7 @@ fn start(reloads: bool) -> io::Result<()> {
         systemctl(until, &["daemon-reload"])?;
     }
     systemctl(until, &["start", GROUPS])?;
-    // It starts after this service.
+    // Do not block: this unit is ordered after the service.
     systemctl(until, &["start", "--no-block", SHUTDOWN])
 }
 

@@ -1,4 +1,4 @@
-//! `qctl cluster upgrade`, and the notes of an unfinished upgrade on other pages.
+//! `qctl cluster upgrade`, and the notes about an unfinished upgrade in other commands' output.
 
 use super::change::Change;
 use super::host::{Host, LOOK_MAX};
@@ -21,7 +21,7 @@ Examples:
   qctl cluster upgrade          prints the plan, and ends with 107
   qctl cluster upgrade --yes")]
 pub(super) struct Args {
-    /// Do it; without this the plan is printed and nothing is changed
+    /// Raise the level; without this, the plan is printed and nothing is changed
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -41,7 +41,8 @@ impl Args {
             context.output.report(&plan)?;
             return Ok(Exit::Done);
         }
-        // The service refuses with the first obstacle, or else for the missing consent.
+        // Send the request even without `--yes`. The service then reports the first obstacle, or
+        // else the missing confirmation.
         let request = if self.yes {
             UpgradeCluster::confirmed()
         } else {
@@ -58,7 +59,7 @@ impl Args {
     }
 }
 
-/// A service of level 1 does not know the request.
+/// Explains the usage error from a level 1 service, which does not know the request.
 fn explain(why: Failure) -> Failure {
     if why.exit != Exit::Usage {
         return why;
@@ -118,11 +119,11 @@ impl Report for Plan {
     }
 }
 
-/// A page that ends with the unfinished parts of an upgrade, if there are any.
+/// A report followed by notes on an unfinished upgrade, if any.
 pub(super) struct WithVersions<R>(R, Option<Versions>);
 
 impl<R> WithVersions<R> {
-    /// A service of level 1 does not know the request, and the page stays as it is.
+    /// Wraps `page`. Adds no notes for a level 1 service, which does not know the request.
     pub(super) fn new(page: R, host: &Host) -> Self {
         let versions = host.ask(&GetVersions::default(), LOOK_MAX).ok();
         Self(page, versions.filter(|versions| !versions.notes.is_empty()))

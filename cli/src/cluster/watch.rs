@@ -1,4 +1,4 @@
-//! `qctl config watch`: what stands at a key, and then each change of it.
+//! `qctl config watch`: prints the values at a key, and then each change.
 
 use super::host::Host;
 use super::reads::Staleness;
@@ -13,7 +13,7 @@ use std::io::{self, Write};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
-/// A service that is gone is looked for again so often.
+/// Interval between attempts to reconnect to the service.
 const AGAIN: Duration = Duration::from_millis(500);
 
 /// After this long without a change, the watch checks that its node is not cut off.
@@ -37,7 +37,7 @@ pub(super) struct Args {
 }
 
 impl Args {
-    /// Prints changes until nobody reads them.
+    /// Prints changes until the output is closed.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let mut after = self.after.clone();
         let mut has_begun = false;
@@ -57,7 +57,7 @@ impl Args {
         Ok(Exit::Done)
     }
 
-    /// Prints what one stream brings. `after` is where the next one goes on.
+    /// Prints the changes from one stream, and updates `after` so that the next stream can resume.
     fn follow(
         &self,
         context: &mut Context,

@@ -1,7 +1,7 @@
-//! `qctl why`: the chain of causes of what is now.
+//! `qctl why`: shows the chain of events that led to the current state.
 //!
-//! It reads what the node of this host knows: how things stand, and its events. What happened to a group is told with what
-//! happened shortly before to the nodes that it speaks of.
+//! Uses the local node's status and events. A group's events are shown together with the recent
+//! events of the nodes that they mention.
 
 use super::host::Host;
 use super::moments;
@@ -17,13 +17,13 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
-/// So many events are told.
+/// Maximum number of events shown.
 const TOLD_MAX: usize = 12;
 
-/// What belongs to an event is among so many before it.
+/// Number of preceding events searched for an event's causes.
 const BEFORE_MAX: u64 = 40;
 
-/// Events of nodes and disks that are causes of what happens to groups.
+/// The kinds of node and disk events that can affect groups.
 const CAUSES: [&str; 8] = [
     "node-lost",
     "node-joined",
@@ -35,7 +35,7 @@ const CAUSES: [&str; 8] = [
     "epoch",
 ];
 
-/// Events that tell who has the quorum disk, and why another one has it.
+/// The kinds of events that show which node has the quorum disk, and why that changed.
 const OF_DISK: [&str; 8] = [
     "suspected",
     "disk-held",
@@ -56,14 +56,15 @@ Examples:
   qctl why b               the same for a node
   qctl why disk            which nodes have owned the quorum disk")]
 pub(crate) struct Args {
-    /// A group, a node, a resource such as web.address, or `disk` (default: everything that is wrong)
+    /// A group, a node, a resource such as web.address, or `disk` (default: everything that is
+    /// wrong)
     name: Option<String>,
     #[command(flatten)]
     host: Host,
 }
 
 impl Args {
-    /// Prints it.
+    /// Prints the explanation.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let status = self.host.status()?;
         let events = self.host.follow(&GetEvents::default())?;
@@ -88,7 +89,8 @@ impl Args {
     }
 }
 
-/// What is not as it should be: nodes first, since groups suffer from them.
+/// Returns the nodes and groups that have problems. Nodes come first, because their problems affect
+/// groups.
 fn broken(status: &Status) -> Vec<String> {
     let nodes = status.nodes.iter().filter(|node| node.state == "offline");
     let nodes = nodes.map(|node| node.name.clone());
@@ -102,15 +104,15 @@ fn broken(status: &Status) -> Vec<String> {
         .collect()
 }
 
-/// Why one thing is as it is.
+/// The explanation for one group, node, resource or disk.
 #[derive(Serialize, Debug)]
 struct Reason {
     name: String,
-    /// How it is, in words that go behind its name.
+    /// The current state, as a phrase that follows the name.
     is: String,
-    /// What keeps each other node from running it.
+    /// For each other node, why it cannot run the group.
     obstacles: BTreeMap<String, String>,
-    /// Causes first.
+    /// The relevant events, causes first.
     because: Vec<Because>,
 }
 
@@ -166,7 +168,7 @@ fn reason(status: &Status, events: &[Event], name: &str) -> Result<Reason, Failu
                     on.unwrap_or_default(),
                     why.unwrap_or_default()
                 );
-                // Each node keeps what its own resources have done.
+                // A resource's events are stored only on the node that runs it.
                 let elsewhere = group.node.as_ref().filter(|on| **on != status.seen_by);
                 if let Some(on) = elsewhere {
                     is += &format!("; {on} has the details; run there: qctl why {name}");
@@ -197,7 +199,7 @@ fn reason(status: &Status, events: &[Event], name: &str) -> Result<Reason, Failu
     Err(Failure::new(Exit::NoSuch, message, "qctl status"))
 }
 
-/// The last events about something, and what led to them.
+/// Returns the latest events about `name`, together with their causes.
 fn because(events: &[Event], name: &str, nodes: &BTreeSet<&str>) -> Vec<Because> {
     let about = |event: &&Event| event.of.iter().any(|one| one == name);
     let own: Vec<&Event> = events.iter().filter(about).collect();
@@ -214,11 +216,12 @@ fn because(events: &[Event], name: &str, nodes: &BTreeSet<&str>) -> Vec<Because>
             let is_cause = CAUSES.contains(&cause.kind.as_str());
             is_before && is_cause && cause.of.iter().any(|one| named.contains(one.as_str()))
         });
-        // The last one of each kind: a node may have come and gone many times.
+        // Keep only the latest cause of each kind, because a node may have left and rejoined many
+        // times.
         let last: BTreeMap<&str, &Event> =
             before.map(|cause| (cause.kind.as_str(), cause)).collect();
         let other = last.into_values();
-        // What another group's resource did is no cause of this.
+        // Ignore events about the resources of other groups.
         let other = other.filter(|cause| !cause.kind.starts_with("resource-") || about(cause));
         told.extend(other.map(|cause| (cause.number, cause)));
     }

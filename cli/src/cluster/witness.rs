@@ -23,21 +23,21 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// The admission is a change of the database, and may have to wait for a new owner.
+/// Timeout for joining. The admission is a database change, and may have to wait for a new owner.
 const JOIN_MAX: Duration = Duration::from_secs(60);
 
-/// A witness formats its disk and hears from a node within this time, also on a memory card.
+/// Timeout for a witness to format its disk, even on a memory card, and be contacted by a node.
 const CONTACT_MAX: Duration = Duration::from_secs(60);
 
-/// From the first contact until its disk votes.
+/// Timeout from the first contact until the witness's disk votes.
 const VOTE_MAX: Duration = Duration::from_secs(20);
 
-/// A disk that is attached in one of these ways is usually seen by other machines too.
+/// Transports whose disks are usually visible to other machines too.
 const SHARED_TRANSPORTS: [&str; 5] = ["iscsi", "fc", "sas", "tcp", "rdma"];
 
 const UNIT: &str = "qctl-witness.service";
 
-/// How a cluster gets a witness.
+/// The command line that adds a witness to a cluster.
 pub(super) const INVITE: &str = "qctl cluster invite --witness | ssh THIRD qctl witness join";
 
 /// `qctl witness`.
@@ -89,7 +89,7 @@ enum Verb {
 }
 
 impl Args {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.verb {
             Verb::Join { listen, host } => join(context, &listen, &host),
@@ -118,13 +118,13 @@ impl Args {
     }
 }
 
-/// A disk's name for people: a hosted one without its addresses and its key.
+/// Returns a disk's display name, which omits a hosted disk's addresses and key.
 pub(super) fn short(disk: &str) -> &str {
     let hosted = DiskName::parse(disk).and(disk.split_once('@'));
     hosted.map_or(disk, |(machine, _)| machine)
 }
 
-/// The warning for a cluster in which the disk of this machine is the only one that votes.
+/// Writes the warning that the disk of `host` is the only one that votes.
 pub(super) fn write_warning(page: &mut dyn Write, heading: &str, host: &str) -> io::Result<()> {
     writeln!(
         page,
@@ -133,16 +133,17 @@ pub(super) fn write_warning(page: &mut dyn Write, heading: &str, host: &str) -> 
     writeln!(page, "{:<10}with two nodes, add a witness: {INVITE}", "")
 }
 
-/// The machine whose disk decides alone. A service of an earlier version knows no such disks.
+/// Returns the machine whose disk is the only voter, if any. Earlier versions of the service have
+/// no hosted disks.
 pub(super) fn decides_alone(host: &Host) -> Option<String> {
     host.ask(&GetHostedDisks {}, LOOK_MAX).ok()?.decides_alone
 }
 
-/// A page that ends with that warning where it applies.
+/// A report followed by the sole-voter warning, if that applies.
 pub(super) struct Noted<R>(R, Option<String>);
 
 impl<R> Noted<R> {
-    /// `disk` is one of the cluster's quorum disks; if it is a shared one, the service is not asked.
+    /// Wraps `page`. `disk` is one of the quorum disks; if it is a shared disk, no request is sent.
     pub(super) fn new(page: R, host: &Host, disk: &str) -> Self {
         Self(
             page,
@@ -167,7 +168,8 @@ impl<R: Report> Report for Noted<R> {
     }
 }
 
-/// The quorum disk of a cluster that is created without `--disk`. Shared disks are named, and never chosen.
+/// Prepares the quorum disk for a cluster created without `--disk`. Shared disks are listed for the
+/// user, but never chosen automatically.
 pub(super) fn first_disk(
     context: &mut Context,
     founding: &Founding,
@@ -197,7 +199,8 @@ pub(super) fn first_disk(
     founding.prepare_own_disk().map_err(|why| not_a_node(&why))
 }
 
-/// A recovery on this node's own disk. Only an operator can know that the other nodes are off.
+/// Prepares this node's own disk for a recovery. Requires `--yes`, because only the operator can
+/// know that the other nodes are off.
 pub(super) fn recovered_disk(recovery: &Recovery, consent: &Consent) -> Result<LogOnDisk, Failure> {
     if !consent.yes {
         let vouches = consent.vouches.as_deref().unwrap_or_default();
@@ -304,7 +307,7 @@ fn not_started(why: &str) -> Failure {
     )
 }
 
-/// Starts the service, under systemd also for every later boot.
+/// Starts the service and, under systemd, enables it at boot.
 fn start(host: &Host) -> io::Result<Option<Child>> {
     if host.host_files.is_none() && Path::new("/run/systemd/system").is_dir() {
         let mut enable = Command::new("systemctl");

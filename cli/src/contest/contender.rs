@@ -1,4 +1,4 @@
-//! One contender: a `qctl arbitrate` process, and what it tells.
+//! One contender: a `qctl arbitrate` process and its output.
 
 use super::{Heard, Sent};
 use crate::arbitrate::record::Record;
@@ -10,16 +10,16 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::SyncSender;
 
-/// The longest line that a contender prints.
+/// Maximum length of a contender's output line, in bytes.
 const LINE_MAX: u64 = 1 << 20;
 
-/// What a contender is started with.
+/// The settings with which a contender is started.
 pub(crate) struct Role<'a> {
     /// The node's number.
     pub(crate) node: u8,
     /// The disk, as this node names it.
     pub(crate) disk: &'a str,
-    /// Its iSCSI initiator name.
+    /// The contender's iSCSI initiator name.
     pub(crate) initiator: &'a str,
     /// The profile's name.
     pub(crate) profile: &'a str,
@@ -27,11 +27,11 @@ pub(crate) struct Role<'a> {
     pub(crate) mode: &'a str,
     /// The cluster's name.
     pub(crate) cluster: &'a str,
-    /// The files of a host of its own; none: those of this host.
+    /// The directory of a simulated host, or `None` to use this host's own files.
     pub(crate) host_files: Option<&'a Path>,
-    /// Options beside these.
+    /// Additional command-line options.
     pub(crate) options: &'a [String],
-    /// Tell of every command that it sends, too.
+    /// Whether to also report every command that the contender sends.
     pub(crate) trace: bool,
 }
 
@@ -84,29 +84,29 @@ impl Contender {
         Ok(Self { process, life })
     }
 
-    /// Which of the contest's processes it is.
+    /// Returns the number that identifies this process within the contest.
     pub(crate) const fn life(&self) -> u32 {
         self.life
     }
 
-    /// Its process.
+    /// Returns the process ID.
     pub(crate) fn pid(&self) -> u32 {
         self.process.id()
     }
 
     /// Sends a signal.
     pub(crate) fn signal(&self, signal: Signal) {
-        // It may have ended by itself.
+        // The process may already have exited.
         let _gone = kill(Pid::from_raw(self.process.id().cast_signed()), signal);
     }
 
-    /// Waits for its end: the exit code; none when a signal ended it.
+    /// Waits for the process and returns its exit code, or `None` if a signal terminated it.
     pub(crate) fn wait(&mut self) -> Option<i32> {
         self.process.wait().ok()?.code()
     }
 }
 
-/// Whatever happens, no process of the contest is left.
+/// Kills the process, so that no contender outlives the contest.
 impl Drop for Contender {
     fn drop(&mut self) {
         let _gone = self.process.kill();
@@ -116,7 +116,7 @@ impl Drop for Contender {
 
 fn hear_events(stdout: impl Read, heard: &SyncSender<Heard>) {
     each_line(stdout, |line| {
-        // An error document is not an event; the exit code says the same.
+        // Ignore error documents. They are not events, and the exit code reports the same failure.
         match serde_json::from_str::<Record>(line) {
             Ok(record) => heard.send(Heard::Event(Box::new(record))).is_ok(),
             Err(_) => true,
@@ -124,10 +124,10 @@ fn hear_events(stdout: impl Read, heard: &SyncSender<Heard>) {
     });
 }
 
-/// The lines of `--trace`.
+/// Forwards a message for each command in the `--trace` output.
 fn hear_commands(node: u8, stderr: impl Read, heard: &SyncSender<Heard>) {
     each_line(stderr, |line| {
-        // "NAME: cdb 00 ..."; what it carries is indented, and below.
+        // A command is traced as "NAME: cdb 00 ...", followed by its payload on indented lines.
         let sent = match line.contains(": cdb 00 ") {
             true => Sent::TestUnitReady,
             false => Sent::Other,

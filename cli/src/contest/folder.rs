@@ -1,16 +1,16 @@
-//! A folder for the files of a contest: gone with the value.
+//! A temporary directory for the files of a contest.
 
 use crate::exit::{Exit, Failure};
 use std::path::{Path, PathBuf};
 
-/// Where Linux keeps files in memory.
+/// The standard in-memory file system on Linux.
 const MEMORY: &str = "/dev/shm";
 
-/// The folder.
+/// A directory that is removed on drop.
 pub(crate) struct Folder(PathBuf);
 
 impl Folder {
-    /// A new one, named after this process and what it is for.
+    /// Creates a directory named after its purpose and this process.
     pub(crate) fn new(what: &str) -> Result<Self, Failure> {
         let path = std::env::temp_dir().join(format!("qctl-{what}-{}", std::process::id()));
         std::fs::create_dir(&path).map_err(|error| {
@@ -23,7 +23,7 @@ impl Folder {
         Ok(Self(path))
     }
 
-    /// One whose files are in memory, where the host has such a place; else as [`Self::new`].
+    /// Creates the directory in memory if possible, and otherwise falls back to [`Self::new`].
     pub(crate) fn in_memory(what: &str) -> Result<Self, Failure> {
         let path = Path::new(MEMORY).join(format!("qctl-{what}-{}", std::process::id()));
         match std::fs::create_dir(&path) {
@@ -32,7 +32,6 @@ impl Folder {
         }
     }
 
-    /// Its path.
     pub(crate) fn path(&self) -> &Path {
         &self.0
     }

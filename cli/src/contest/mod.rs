@@ -1,5 +1,5 @@
-//! A contest for one disk on one host: each contender is a real `qctl arbitrate` process with a nexus and
-//! files of its own. `qctl demo` plays one, `qctl bench` measures them.
+//! A contest for one disk on one host. Each contender is a real `qctl arbitrate` process with its
+//! own nexus and files. Used by `qctl demo` and `qctl bench`.
 //!
 //! ```text
 //!   demo, bench ──start, signals──► contenders ──JSON lines──► one inbox
@@ -7,16 +7,16 @@
 //!        └──────── a nexus ─────────► target (served here, or any disk)
 //! ```
 //!
-//! | module | what it is |
+//! | module | contents |
 //! |---|---|
-//! | [`contender`] | one process, and what it tells |
+//! | [`contender`] | one process and its output |
 //! | [`served`] | the emulated target, as a process |
-//! | [`nexus`] | plain reads and writes through a contender's nexus, or through a stranger's |
-//! | [`phases`] | where the time of a takeover went |
-//! | [`folder`] | files that are gone in the end |
+//! | [`nexus`] | plain reads and writes through a contender's nexus or an unregistered one |
+//! | [`phases`] | the time spent in each phase of a takeover |
+//! | [`temp_dir`] | temporary files |
 //!
-//! Invariants: no process and no file of a contest outlives it, also when its starter is killed (parent-death
-//! signal); every queue is bounded.
+//! Invariants: no process or file outlives its contest, even if the parent is killed (parent-death
+//! signal), and every queue is bounded.
 
 pub(crate) mod contender;
 pub(crate) mod folder;
@@ -31,31 +31,31 @@ use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
-/// What waits to be heard.
+/// Capacity of the inbox, in messages.
 const HEARD_MAX: usize = 4096;
 
-/// What is heard in a contest.
+/// A message in the contest's inbox.
 pub(crate) enum Heard {
     /// A contender's event.
     Event(Box<Record>),
-    /// A contender has sent something to the disk (it runs with `--trace`).
+    /// A contender that runs with `--trace` has sent a command to the disk.
     Sent(u8, Sent),
-    /// It prints nothing more: this life of a node has ended.
+    /// The output of this incarnation has closed, because its process has exited.
     Silent(u32),
-    /// The operator wants to stop.
+    /// The operator interrupted the contest.
     Interrupted,
 }
 
-/// What was sent.
+/// The kind of command that a contender sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Sent {
-    /// TEST UNIT READY: SCSI-2 polls with it.
+    /// TEST UNIT READY, which SCSI-2 arbitration uses for polling.
     TestUnitReady,
     /// Any other command, or a reset.
     Other,
 }
 
-/// The inbox of all contenders.
+/// The shared inbox for messages from all contenders.
 pub(crate) struct Contest {
     heard: Receiver<Heard>,
     heard_in: SyncSender<Heard>,
@@ -63,7 +63,8 @@ pub(crate) struct Contest {
 }
 
 impl Contest {
-    /// From now on Ctrl-C is heard, and ends nothing by itself. Comes before any other thread.
+    /// Creates the contest. From then on, Ctrl-C arrives as a message instead of terminating the
+    /// process. Must be called before any other thread starts.
     pub(crate) fn new() -> Self {
         let (heard_in, heard) = sync_channel(HEARD_MAX);
         catch_interrupts(heard_in.clone());
@@ -80,7 +81,7 @@ impl Contest {
         Contender::start(role, self.lives, &self.heard_in)
     }
 
-    /// The next thing that is heard; none when that time has passed.
+    /// Receives the next message, or returns `None` on timeout.
     pub(crate) fn hear(&self, patience: Duration) -> Option<Heard> {
         match self.heard.recv_timeout(patience) {
             Ok(heard) => Some(heard),

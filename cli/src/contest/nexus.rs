@@ -1,8 +1,8 @@
-//! Plain reads and writes of one block through one nexus: a stranger's, or that of a node whose process
-//! has ended.
+//! Reads and writes one block through an unregistered nexus, or through the nexus of a node whose
+//! process has exited.
 //!
-//! A session under an arbiter's own identifier ends the arbiter's session (RFC 7143 6.3.5), so the nexus of a
-//! living contender is never borrowed.
+//! A login with an arbiter's identifier terminates the arbiter's session (RFC 7143 6.3.5), so the
+//! nexus of a running contender is never borrowed.
 
 use qlog::Root;
 use quorum::lun::Lun;
@@ -15,31 +15,31 @@ use scsi::wire::status::Status;
 use std::io;
 use std::time::Duration;
 
-/// The bound on one command.
+/// Timeout for one command.
 const BOUND: Duration = Duration::from_secs(5);
 
-/// A unit attention may precede each command; no nexus has more waiting.
+/// Maximum attempts per command. Each may get a unit attention, and no nexus has more pending.
 const ATTENTIONS_MAX: usize = 8;
 
-/// In the place that a quorum log on the disk leaves free (qlog/FORMAT.md, "scratch").
+/// A block in the area that a quorum log leaves free (qlog/FORMAT.md, "scratch").
 const LBA: u64 = 64;
 
-/// The emulated target's blocks.
+/// The emulated target's block size.
 const BLOCK_BYTES: usize = 512;
 
-/// An initiator port's way to the disk.
+/// One initiator port's connection to the disk.
 pub(crate) struct Nexus {
     device: Box<dyn Device>,
     verbs: Box<dyn Reservations>,
 }
 
 impl Nexus {
-    /// The nexus that this initiator's arbiter had.
+    /// Opens the nexus that this initiator's arbiter used before it exited.
     pub(crate) fn of_the_dead(disk: &str, initiator: &str) -> io::Result<Self> {
         Self::open(disk, initiator, Purpose::Arbitrate)
     }
 
-    /// A nexus of its own, that nobody knows.
+    /// Opens a new, unregistered nexus.
     pub(crate) fn of_a_stranger(disk: &str, initiator: &str) -> io::Result<Self> {
         Self::open(disk, initiator, Purpose::Verb)
     }
@@ -59,7 +59,7 @@ impl Nexus {
         Ok(Self { device, verbs })
     }
 
-    /// Writes the block; how the disk answered.
+    /// Writes the block and returns the disk's status.
     pub(crate) fn write(&mut self, text: &str) -> io::Result<Status> {
         let mut block = [0; BLOCK_BYTES];
         let length = text.len().min(block.len());
@@ -90,7 +90,7 @@ impl Nexus {
         Ok(String::from_utf8_lossy(text).into_owned())
     }
 
-    /// Who is registered, and who holds the disk.
+    /// Reads the disk's registrations and reservation.
     pub(crate) fn state(&mut self) -> io::Result<PersistentState> {
         let answer = self.verbs.perform(&Verb::ReadState, BOUND).answer;
         if let Answer::Done(Reply::State(state)) = answer {
@@ -99,7 +99,8 @@ impl Nexus {
         Err(io::Error::other(format!("READ STATE: {answer:?}")))
     }
 
-    /// What the newest superblock of the log on the disk says. The nexus is of no use for plain commands afterwards.
+    /// Reads the newest superblock of the log on the disk. Consumes the nexus, which cannot send
+    /// plain commands afterwards.
     pub(crate) fn log(self) -> io::Result<Root> {
         let lun = Lun::open(self.device, BOUND)?;
         qlog::peek(&lun.reader()).map_err(io::Error::other)

@@ -1,16 +1,17 @@
-//! Where the time of a takeover went, from the winner's own events.
+//! Breaks a takeover down into phases, using the winner's events.
 //!
 //! ```text
-//!   loss of the owner                                                            Held   log claimed   Owner
-//!     |── detect ──|──────── wait ────────|─ preempt ─|── barrier ──|── verify ──|─ claim ─|─ settle ─|
-//!                  registered, or reset   taking      taken         old writes aborted
+//! owner lost                                              Held  log claimed  Owner
+//!   |─ detect ─|── wait ──|─ preempt ─|─ barrier ─|─ verify ─|─ claim ─|─ settle ─|
+//!          registered   taking      taken     old writes
+//!           or reset                           aborted
 //! ```
 //!
-//! The settle time runs from `Held` on, while the log is claimed: what is left of it after the claim is its phase. Where
-//! there is a log, a service starts when both are over.
+//! The settle time starts at `Held` and overlaps the log claim, so the settle phase is only the
+//! remainder after the claim. If there is a log, a service starts once both are complete.
 //!
-//! A challenge may have been under way when the owner was lost: then there is nothing to detect, and only the
-//! rest of its wait is counted.
+//! If a challenge was already in progress when the owner was lost, the detect phase is zero and
+//! only the rest of the wait is counted.
 
 use crate::arbitrate::record::{Record, What};
 use serde::{Deserialize, Serialize};
@@ -20,35 +21,37 @@ pub(crate) const NAMES: [&str; 7] = [
     "detect", "wait", "preempt", "barrier", "verify", "claim", "settle",
 ];
 
-/// A takeover by its phases, in milliseconds.
+/// The duration of each phase of a takeover, in milliseconds.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct Phases {
-    /// Until the winner's challenge began.
+    /// Time until the winner's challenge began.
     pub(crate) detect_ms: f64,
-    /// Until its wait was over and it took.
+    /// Time until the challenge wait ended and the winner began to take the disk.
     pub(crate) wait_ms: f64,
-    /// Until the disk had answered with GOOD.
+    /// Time until the disk returned GOOD.
     pub(crate) preempt_ms: f64,
-    /// Until other challengers were swept and what an earlier owner had queued was aborted.
+    /// Time until other challengers were removed and an earlier owner's queued commands were
+    /// aborted.
     pub(crate) barrier_ms: f64,
-    /// Until a read had shown that the disk is held: `Held`.
+    /// Time until a read confirmed that the disk is held (`Held`).
     pub(crate) verify_ms: f64,
-    /// Until the quorum log was claimed; 0 where there is none.
+    /// Time until the quorum log was claimed, or 0 without a log.
     #[serde(default)]
     pub(crate) claim_ms: f64,
-    /// Until whatever the disk cannot fence may start: `Owner`, and the log is claimed.
+    /// Time until work that the disk cannot fence may start, which requires `Owner` and the log
+    /// claim.
     pub(crate) settle_ms: f64,
-    /// From the loss to `Held`.
+    /// Total time from the loss to `Held`.
     pub(crate) held_ms: f64,
-    /// From the loss to `Owner`, and to the claim of the log where there is one.
+    /// Total time from the loss to `Owner` or the log claim, whichever is later.
     pub(crate) owner_ms: f64,
-    /// From the beginning of the winner's challenge to `Held`, without the times' challenge wait: what the
-    /// commands and the wake-ups took.
+    /// The overhead of commands and wake-ups: the time from the start of the winner's challenge to
+    /// `Held`, minus the configured challenge wait.
     pub(crate) beyond_wait_ms: f64,
 }
 
 impl Phases {
-    /// Each phase's length, as [`NAMES`] has them.
+    /// Returns the phase durations in the order of [`NAMES`].
     pub(crate) const fn lengths(&self) -> [f64; NAMES.len()] {
         [
             self.detect_ms,
@@ -61,8 +64,8 @@ impl Phases {
         ]
     }
 
-    /// Of the takeover by this node, whose events these are, in order, after an owner was lost at that time.
-    /// None when they do not show one.
+    /// Computes the phases of the takeover by `node` after the owner was lost at `lost_ns`.
+    /// `records` must be in order. Returns `None` if they contain no such takeover.
     pub(crate) fn of(records: &[Record], node: u8, lost_ns: u64) -> Option<Self> {
         let own: Vec<&Record> = records
             .iter()
@@ -82,12 +85,14 @@ impl Phases {
         };
         let barrier = before(held, |what| matches!(what, What::Barrier { .. }))?;
         let taking = before(barrier, |what| matches!(what, What::Taking { .. }))?;
-        // A take whose answer never came shows in the state alone: no event tells of it before the barrier.
+        // If the response to the take was lost, only the disk's state shows it, and there is no
+        // `Taken` event before the barrier.
         let taken = own[taking..barrier]
             .iter()
             .position(|record| matches!(record.what, What::Taken))
             .map_or(barrier, |at| at + taking);
-        // The challenge began with the registration; in SCSI-2 with the wait after the last reset.
+        // A challenge begins with the registration or, in SCSI-2, with the wait after the last
+        // reset.
         let began =
             before(taking, |what| matches!(what, What::Registered { .. })).or_else(|| {
                 before(taking, |what| {
@@ -125,7 +130,7 @@ impl Phases {
     }
 }
 
-/// Nanoseconds in milliseconds, to the microsecond.
+/// Converts nanoseconds to milliseconds, rounded to the microsecond.
 pub(crate) fn ms(nanoseconds: u64) -> f64 {
     crate::arbitrate::record::ms(std::time::Duration::from_nanos(nanoseconds))
 }

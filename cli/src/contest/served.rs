@@ -1,4 +1,4 @@
-//! The emulated target of a contest: a `qctl target serve` process on a free port of the loopback.
+//! The emulated target of a contest: a `qctl target serve` process on a free loopback port.
 
 use crate::exit::{Exit, Failure};
 use nix::sys::signal::{Signal, kill};
@@ -11,25 +11,25 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-/// What is said wherever figures of such a disk stand.
+/// The note shown with every measurement of the emulated disk.
 pub(crate) const REMARK: &str = "the emulated disk is served with its files in memory and, where this host lets it, at real-time priority: \
      no load on this host slows a real disk down";
 
-/// The one line that it prints.
+/// Maximum length of the single line that the target prints, in bytes.
 const LINE_MAX: u64 = 1 << 16;
 
-/// The disk.
+/// The file name of the disk image.
 const FILE: &str = "disk";
 const DISK_BYTES: u64 = 8 << 20;
 
-/// A target that is served.
+/// A running target process.
 pub(crate) struct Served {
     process: Child,
     url: String,
 }
 
 impl Served {
-    /// Serves a new disk in `folder`.
+    /// Serves a new disk in `dir`.
     pub(crate) fn start(folder: &Path) -> Result<Self, Failure> {
         let cannot = |why: String| {
             Failure::new(
@@ -41,7 +41,7 @@ impl Served {
         Self::spawn(folder).map_err(|error| cannot(error.to_string()))
     }
 
-    /// Serves a new disk in `folder` with a quorum log of this cluster on it.
+    /// Serves a new disk in `dir` that contains a quorum log for `cluster`.
     pub(crate) fn with_log(folder: &Path, cluster: &str) -> Result<Self, Failure> {
         create_log(&folder.join(FILE), cluster).map_err(|why| {
             Failure::new(
@@ -82,7 +82,7 @@ impl Served {
         Ok(served)
     }
 
-    /// The disk says nothing, or goes on.
+    /// Suspends the target so that the disk stops responding, or resumes it.
     pub(crate) fn pause(&self, silent: bool) {
         let signal = if silent {
             Signal::SIGSTOP
@@ -92,7 +92,7 @@ impl Served {
         let _gone = kill(Pid::from_raw(self.process.id().cast_signed()), signal);
     }
 
-    /// What initiators name it.
+    /// Returns the URL that initiators use for the disk.
     pub(crate) fn url(&self) -> &str {
         &self.url
     }
@@ -109,7 +109,7 @@ fn create_log(file: &Path, cluster: &str) -> Result<(), Box<dyn std::error::Erro
     Ok(())
 }
 
-/// It ends with the contest.
+/// Terminates the target, so that it does not outlive the contest.
 impl Drop for Served {
     fn drop(&mut self) {
         let _gone = kill(

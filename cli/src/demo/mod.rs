@@ -1,18 +1,19 @@
-//! `qctl demo`: the main job in one command. An emulated target is served on the loopback, and three nodes
-//! contend for its disk over iSCSI; the owner is killed, the next one gives the disk back, the one after that
-//! is paused and comes back too late.
+//! `qctl demo`: demonstrates arbitration in one command. Three nodes contend over iSCSI for the
+//! disk of an emulated target on loopback. The first owner is killed, the second hands the disk
+//! over, and the third is paused and resumes too late.
 //!
-//! The target and the nodes are real processes, and what is printed is what they print; the demo itself sends
-//! signals, writes as a stranger and as the dead, and judges in the end.
+//! The target and the nodes are real processes, and the demo prints their output. The demo itself
+//! sends signals, writes through an unregistered nexus and those of dead nodes, and finally checks
+//! the results.
 //!
-//! | module | what it is |
+//! | module | contents |
 //! |---|---|
-//! | [`cluster`] | `qctl demo cluster`: machines, a service that moves |
-//! | [`play`] | the acts, in order |
-//! | [`played`] | what happened |
-//! | [`stage`] | the nodes, and what is heard of them, in the order in which it happened |
-//! | [`told`] | what the demo itself says |
-//! | [`verdict`] | what is checked of what happened |
+//! | [`cluster`] | `qctl demo cluster`: machines, and a service that moves |
+//! | [`scenario`] | the steps of the demo, in order |
+//! | [`history`] | the record of what happened |
+//! | [`harness`] | runs the nodes and prints their events chronologically |
+//! | [`events`] | the demo's own events |
+//! | [`verdict`] | the checks on the history |
 
 mod cluster;
 mod play;
@@ -41,7 +42,7 @@ Examples:
 
 Ends with 0 when every check passed, else with 36.")]
 pub(crate) struct Args {
-    /// The times: default or fast
+    /// The timing profile: default or fast
     #[arg(long, default_value = "default", value_parser = profile)]
     profile: Profile,
     #[command(subcommand)]
@@ -54,7 +55,7 @@ enum What {
     Cluster(cluster::Args),
 }
 
-/// `classic` waits 17 seconds for each owner: too long to watch.
+/// Parses a profile. Rejects `classic`, whose 17 seconds per owner are too long for a demo.
 fn profile(name: &str) -> Result<Profile, String> {
     match Profile::from_name(name) {
         Some(profile @ (Profile::Default | Profile::Fast)) => Ok(profile),
@@ -63,7 +64,7 @@ fn profile(name: &str) -> Result<Profile, String> {
 }
 
 impl Args {
-    /// Plays, and judges.
+    /// Runs the demo and evaluates its checks.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         if let Some(What::Cluster(args)) = self.what {
             return args.run(context);

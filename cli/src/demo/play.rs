@@ -1,14 +1,15 @@
-//! The acts of the demo.
+//! The steps of the demo.
 //!
 //! ```text
-//!   1  three nodes contend            ─► one owns the disk; a stranger's write is refused
-//!   2  SIGKILL to the owner           ─► another owns it; a late write over the dead one's nexus is refused
-//!   3  SIGTERM to that one            ─► it parks in the log on the disk, and a third owns it
-//!   4  SIGSTOP to that one, SIGCONT   ─► a fourth term; who comes back notices, stands down, has written nothing
-//!   5  SIGTERM to all                 ─► the disk is parked; its log has an epoch for each owner
+//!   1  three nodes contend    ─► one owns the disk; an unregistered nexus cannot write
+//!   2  SIGKILL to the owner   ─► another takes over; the dead node's late write is refused
+//!   3  SIGTERM to the second  ─► it parks in the log on the disk, and a third takes over
+//!   4  SIGSTOP to the third,  ─► a fourth term begins; the resumed node notices, and steps
+//!      then SIGCONT              down without having written anything
+//!   5  SIGTERM to all         ─► the disk is parked; its log has an epoch for each owner
 //! ```
 //!
-//! Who has left the stage is started again as a new process, so that there are always two who wait.
+//! A node that has exited is restarted as a new process, so that two nodes are always waiting.
 
 use super::played::{CLUSTER, LAST_WORDS, NODES, Played};
 use super::stage::{Cut, Stage};
@@ -22,12 +23,12 @@ use nix::sys::signal::Signal;
 use quorum_core::times::Profile;
 use std::time::Duration;
 
-/// How long an owner is watched.
+/// How long each owner is observed.
 const ACT: Duration = Duration::from_millis(1200);
 
-/// Plays all acts; what went wrong in one is for the verdict.
+/// Runs all steps. A failed step is recorded for the verdict.
 pub(super) fn play(profile: Profile, context: &mut Context) -> Result<Played, Failure> {
-    // Before any other thread, and before any process that would inherit another mask.
+    // Set the signal mask before starting any thread or process, so that they all inherit it.
     let contest = Contest::new();
     let folder = Folder::new("demo")?;
     let target = Served::with_log(folder.path(), CLUSTER)?;
@@ -118,7 +119,7 @@ fn pause(stage: &mut Stage<'_>, owner: u8) -> Result<u8, Cut> {
     Ok(next)
 }
 
-/// Those who wait are stopped first: nobody takes the disk once more.
+/// Stops the waiting nodes before the owner, so that none of them takes the disk.
 fn end(stage: &mut Stage<'_>, owner: u8) -> Result<(), Cut> {
     stage.act("Everybody is asked to stop.")?;
     for node in stage.players() {

@@ -1,4 +1,4 @@
-//! What happened in a demo, for the verdict.
+//! The record of a demo run, which the verdict evaluates.
 
 use crate::arbitrate::record::Record;
 use crate::contest::phases::Phases;
@@ -6,34 +6,34 @@ use qlog::Root;
 use scsi::reservation::PersistentState;
 use scsi::wire::status::Status;
 
-/// How many nodes play.
+/// Number of nodes in the demo.
 pub(super) const NODES: u8 = 3;
 
-/// Their cluster.
+/// The name of the demo's cluster.
 pub(super) const CLUSTER: &str = "demo";
 
-/// A process was stopped by this signal, at this time on CLOCK_BOOTTIME.
+/// A signal that was sent to a node's process.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Struck {
-    /// Whose.
+    /// The node that received the signal.
     pub(super) node: u8,
-    /// The moment before.
+    /// The time just before the signal was sent, on CLOCK_BOOTTIME.
     pub(super) at_ns: u64,
 }
 
-/// A write, and what came of it.
+/// The result of a write.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Written {
-    /// When it was answered.
+    /// When the disk responded.
     pub(super) at_ns: u64,
-    /// How.
+    /// The status that the disk returned.
     pub(super) status: Status,
 }
 
-/// What happened.
+/// Everything that was observed during the demo.
 #[derive(Default)]
 pub(super) struct Played {
-    /// When it began, on CLOCK_BOOTTIME.
+    /// When the demo started, on CLOCK_BOOTTIME.
     pub(super) began_ns: u64,
     /// All events of all nodes.
     pub(super) records: Vec<Record>,
@@ -41,36 +41,36 @@ pub(super) struct Played {
     pub(super) killed: Option<Struck>,
     /// The owner that was paused.
     pub(super) paused: Option<Struck>,
-    /// When it was continued, and the code that it ended with.
+    /// When the paused owner was resumed, and its exit code.
     pub(super) continued: Option<(u64, Option<i32>)>,
-    /// What the writes brought.
+    /// The results of the test writes.
     pub(super) writes: Writes,
     /// The takeovers from the killed and from the paused owner.
     pub(super) takeovers: Vec<Phases>,
     /// The exit codes of the nodes that were asked to stop.
     pub(super) codes: Vec<(u8, Option<i32>)>,
-    /// What the log on the disk says in the end.
+    /// The final state of the log on the disk.
     pub(super) log: Option<Root>,
-    /// The disk in the end.
+    /// The disk's final registrations and reservation.
     pub(super) left: Option<PersistentState>,
-    /// The play was cut short, and why.
+    /// Why the demo was aborted, if it was.
     pub(super) cut_short: Option<String>,
 }
 
-/// What the writes brought.
+/// The results of the test writes.
 #[derive(Default)]
 pub(super) struct Writes {
-    /// A stranger's, while the disk was owned.
+    /// The write from an unregistered nexus while the disk had an owner.
     pub(super) stranger: Option<Written>,
-    /// Over the killed owner's nexus, while the disk was still held by it.
+    /// The write over the killed owner's nexus while that nexus still held the disk.
     pub(super) last_words: Option<Written>,
-    /// Over the same nexus, when another owned the disk.
+    /// The write over the killed owner's nexus after the takeover.
     pub(super) dead: Option<Written>,
-    /// Over the nexus of the owner that was paused, after it came back.
+    /// The write over the paused owner's nexus after it resumed.
     pub(super) paused: Option<Written>,
-    /// What the block reads in the end.
+    /// The block's final contents.
     pub(super) reads: Option<String>,
 }
 
-/// What the block has to read in the end: nobody has written after the killed owner was deposed.
+/// The block's expected final contents. No write may succeed after the killed owner is deposed.
 pub(super) const LAST_WORDS: &str = "what the killed owner had in flight";

@@ -1,4 +1,4 @@
-//! The nodes of the play, and what is heard of them, printed in the order in which it happened.
+//! Runs the demo's nodes and prints their events in chronological order.
 
 use super::played::{CLUSTER, NODES, Played, Struck, Written};
 use super::told::{Told, What};
@@ -19,13 +19,13 @@ use scsi::wire::status::Status;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The whole play: an evaluator does not wait longer for a first impression.
+/// Time limit for the whole demo, which is as long as a new user will wait.
 const PLAY_MAX: Duration = Duration::from_secs(28);
 
-/// Nodes tell of what happened through pipes: what is this old is printed in the order in which it happened.
+/// How long events are buffered for sorting, because they arrive through separate pipes.
 pub(super) const REORDER: Duration = Duration::from_millis(25);
 
-/// The stage.
+/// The state of a running demo.
 pub(super) struct Stage<'a> {
     context: &'a mut Context,
     contest: Contest,
@@ -33,25 +33,25 @@ pub(super) struct Stage<'a> {
     target: &'a Served,
     profile: Profile,
     nodes: [Option<Contender>; NODES as usize],
-    /// What happened so far.
+    /// The observations so far.
     pub(super) played: Played,
     ends_at: Duration,
-    /// Owners that were waited for.
+    /// Number of owners that have already been waited for.
     owners: usize,
-    /// Lives that have ended, and were not waited for yet.
+    /// Incarnations that have exited but have not been waited for yet.
     silent: BTreeSet<u32>,
-    /// Who has played before.
+    /// The nodes that have been started at least once.
     started: BTreeSet<u8>,
-    /// What is to be printed.
+    /// The lines waiting to be printed.
     waiting: Vec<Shown>,
-    /// What people have read in this act: a contender that waits tries again every second.
+    /// The recurring events already printed in this step. A waiting contender retries every second.
     read: BTreeSet<Repeated>,
 }
 
-/// What a contest repeats: which node, what it did, against which holder's key.
+/// Identifies a recurring event by its node, its action and the holder's key.
 type Repeated = (u8, &'static str, Option<String>);
 
-/// A line that waits for its turn.
+/// A line that is queued for printing.
 enum Shown {
     Node(Box<Record>),
     Demo(Told),
@@ -66,13 +66,13 @@ impl Shown {
     }
 }
 
-/// Why an act did not come to its end.
+/// Why a step was aborted.
 pub(super) enum Cut {
-    /// What was waited for did not happen.
+    /// An expected event did not happen.
     Failed(String),
-    /// The operator wants to stop.
+    /// The operator interrupted the demo.
     Interrupted,
-    /// It could not be printed.
+    /// The output could not be written.
     Output(Failure),
 }
 
@@ -89,7 +89,7 @@ impl From<std::io::Error> for Cut {
 }
 
 impl<'a> Stage<'a> {
-    /// An empty one.
+    /// Creates a harness with no running nodes.
     pub(super) fn new(
         context: &'a mut Context,
         contest: Contest,
@@ -117,19 +117,19 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// What the initiators name the disk.
+    /// Returns the URL that initiators use for the disk.
     pub(super) fn url(&self) -> &'a str {
         self.target.url()
     }
 
-    /// What happened; nobody plays any more.
+    /// Stops any remaining nodes and returns the history.
     pub(super) fn into_played(self) -> Played {
         self.played
     }
 
-    // ----------------------------------------------------------------- what is done
+    // ----------------------------------------------------------------- actions
 
-    /// Starts a node's process: its first one, or a new one after the last has ended.
+    /// Starts a node's process, or restarts it after it has exited.
     pub(super) fn start(&mut self, node: u8) -> Result<(), Cut> {
         let files = self.folder.path().join(format!("host{node}"));
         let initiator = initiator(node);
@@ -151,7 +151,7 @@ impl<'a> Stage<'a> {
         self.tell(What::Restarted { node })
     }
 
-    /// Who plays now.
+    /// Returns the running nodes.
     pub(super) fn players(&self) -> Vec<u8> {
         let plays = |node: &u8| self.nodes[usize::from(*node - 1)].is_some();
         (1..=NODES).filter(plays).collect()
@@ -164,20 +164,20 @@ impl<'a> Stage<'a> {
         Ok(struck)
     }
 
-    /// Sends a signal; the moment before it was sent.
+    /// Sends a signal, and returns the time just before it was sent.
     pub(super) fn signal(&mut self, node: u8, signal: Signal) -> Result<Struck, Cut> {
         let told = Told::now(What::Signal {
             node,
             signal: signal.as_str().to_owned(),
         });
         let at_ns = told.at_ns();
-        // What it causes comes later.
+        // The timestamp is taken first, so that the signal's effects sort after it.
         self.contender(node)?.signal(signal);
         self.waiting.push(Shown::Demo(told));
         Ok(Struck { node, at_ns })
     }
 
-    /// Stops a node in good order, and hears it to the end.
+    /// Stops a node cleanly and waits for it to exit.
     pub(super) fn stop(&mut self, node: u8) -> Result<(), Cut> {
         self.contender(node)?.signal(Signal::SIGTERM);
         let code = self.until_ended(node)?;
@@ -185,10 +185,10 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    /// Hears a node to its end: its exit code.
+    /// Waits for a node to exit and returns its exit code.
     pub(super) fn until_ended(&mut self, node: u8) -> Result<Option<i32>, Cut> {
         let life = self.contender(node)?.life();
-        // It may have been heard while something else was waited for.
+        // The exit may already have been seen during another wait.
         while !self.silent.remove(&life) {
             self.hear_more()?;
         }
@@ -196,7 +196,8 @@ impl<'a> Stage<'a> {
         Ok(ended.and_then(|mut contender| contender.wait()))
     }
 
-    /// Hears the nodes until another of them is the owner: who. That may have been heard while something else was waited for.
+    /// Waits for the next owner and returns it. Its event may already have arrived during another
+    /// wait.
     pub(super) fn until_owner(&mut self) -> Result<u8, Cut> {
         loop {
             let records = self.played.records.iter();
@@ -209,24 +210,24 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Hears the nodes for a while.
+    /// Collects events for `span`.
     pub(super) fn watch(&mut self, span: Duration) -> Result<(), Cut> {
         let end = crate::clock::since_boot() + span;
         while self.hear_until(end)?.is_some() {}
         Ok(())
     }
 
-    /// The nexus of a node whose process has ended.
+    /// Opens the nexus of a node whose process has exited.
     pub(super) fn nexus_of_the_dead(&self, node: u8) -> Result<Nexus, Cut> {
         Ok(Nexus::of_the_dead(self.url(), &initiator(node))?)
     }
 
-    /// The nexus of somebody who is no node.
+    /// Opens a nexus that belongs to no node.
     pub(super) fn stranger(&self) -> Result<Nexus, Cut> {
         Ok(Nexus::of_a_stranger(self.url(), &initiator(0))?)
     }
 
-    /// Writes the first block through a node's nexus.
+    /// Writes the test block through a node's nexus.
     pub(super) fn write(
         &mut self,
         nexus: &mut Nexus,
@@ -236,7 +237,7 @@ impl<'a> Stage<'a> {
         self.written(nexus.write(text)?, format!("node {node}'s nexus"))
     }
 
-    /// Writes the first block through nobody's nexus.
+    /// Writes the test block through a nexus that belongs to no node.
     pub(super) fn write_as_stranger(&mut self, text: &str) -> Result<Written, Cut> {
         let status = self.stranger()?.write(text)?;
         self.written(status, "a stranger's nexus".to_owned())
@@ -263,7 +264,7 @@ impl<'a> Stage<'a> {
         contender.ok_or_else(|| Cut::Failed(format!("node {node} has ended")))
     }
 
-    // ----------------------------------------------------------------- what is heard
+    // ----------------------------------------------------------------- receiving
 
     fn hear_more(&mut self) -> Result<(), Cut> {
         if self.hear_until(self.ends_at)?.is_some() {
@@ -275,7 +276,7 @@ impl<'a> Stage<'a> {
         )))
     }
 
-    /// The next thing that is heard; none when the time has come.
+    /// Receives the next message, or returns `None` at the deadline `end`.
     fn hear_until(&mut self, end: Duration) -> Result<Option<Heard>, Cut> {
         loop {
             self.print_old()?;
@@ -309,9 +310,9 @@ impl<'a> Stage<'a> {
         }
     }
 
-    // ----------------------------------------------------------------- what is printed
+    // ----------------------------------------------------------------- printing
 
-    /// Begins an act, when all that came before is printed.
+    /// Prints all earlier events, and then the heading of a new step.
     pub(super) fn act(&mut self, text: &str) -> Result<(), Cut> {
         self.watch(REORDER)?;
         let text = text.to_owned();
@@ -319,13 +320,13 @@ impl<'a> Stage<'a> {
         Ok(self.print_all()?)
     }
 
-    /// Says something.
+    /// Queues one of the demo's own events for printing.
     pub(super) fn tell(&mut self, what: What) -> Result<(), Cut> {
         self.waiting.push(Shown::Demo(Told::now(what)));
         Ok(self.print_old()?)
     }
 
-    /// Says where the time of a takeover by this node went.
+    /// Reports the phases of the takeover by `node`.
     pub(super) fn tell_takeover(&mut self, node: u8, from: Struck) -> Result<(), Cut> {
         let phases = Phases::of(&self.played.records, node, from.at_ns);
         let phases = phases.ok_or_else(|| {
@@ -339,13 +340,13 @@ impl<'a> Stage<'a> {
         })
     }
 
-    /// Prints what can have no predecessor any more.
+    /// Prints the lines that are old enough that no earlier event can still arrive.
     fn print_old(&mut self) -> Result<(), Failure> {
         let before = crate::clock::since_boot().saturating_sub(REORDER);
         self.print_before(u64::try_from(before.as_nanos()).unwrap_or(u64::MAX))
     }
 
-    /// Prints all that waits.
+    /// Prints all queued lines.
     pub(super) fn print_all(&mut self) -> Result<(), Failure> {
         self.print_before(u64::MAX)
     }
@@ -382,7 +383,8 @@ impl<'a> Stage<'a> {
     }
 }
 
-/// People see the contest; what each node says about itself and its host is for `qctl arbitrate`.
+/// Returns whether an event concerns the contest. Details about a node and its host are left to
+/// `qctl arbitrate`.
 fn belongs_in_the_timeline(what: &Event) -> bool {
     !matches!(
         what,
@@ -399,7 +401,7 @@ fn belongs_in_the_timeline(what: &Event) -> bool {
     )
 }
 
-/// What a contest repeats until the owner ends, and people want to read once in an act.
+/// Identifies an event that recurs throughout a term, so that it is printed only once per step.
 fn repeated(record: &Record) -> Option<Repeated> {
     let against = |holder: &Option<Holder>| holder.as_ref().and_then(|holder| holder.key.clone());
     if let Event::Waiting { holder, .. } = &record.what {
@@ -422,7 +424,7 @@ fn name(node: u8) -> (String, Style) {
     (format!("node {node}"), colour.on_default())
 }
 
-/// The iSCSI name of a node; of nobody's for 0.
+/// Returns a node's iSCSI name. The name for 0 belongs to no node.
 fn initiator(node: u8) -> String {
     format!("iqn.2026-01.local.qctl:demo-{node}")
 }

@@ -1,4 +1,4 @@
-//! What the demo itself says, between the events of its nodes.
+//! The demo's own events, which are printed between those of its nodes.
 
 use super::verdict::Verdict;
 use crate::clock::Moment;
@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::Value;
 use std::io::{self, Write};
 
-/// Something that the demo did or found.
+/// A timestamped action or finding of the demo.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Told {
     #[serde(flatten)]
@@ -17,77 +17,77 @@ pub(super) struct Told {
     what: What,
 }
 
-/// What.
+/// A demo event.
 #[derive(Clone, Debug, Serialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub(super) enum What {
-    /// It begins.
+    /// The demo has started.
     Began {
-        /// What initiators name the disk.
+        /// The URL that initiators use for the disk.
         url: String,
-        /// How many nodes.
+        /// Number of nodes.
         nodes: usize,
         /// The profile's name.
         profile: String,
     },
-    /// An act begins.
+    /// A step has started.
     Act {
-        /// What is done, and to which node.
+        /// A description of the step and the node that it affects.
         text: String,
     },
     /// A signal was sent to a node's process.
     Signal {
-        /// Whose.
+        /// The node that received the signal.
         node: u8,
-        /// Its name.
+        /// The signal's name.
         signal: String,
     },
-    /// A node whose process had ended has a new one.
+    /// A node was restarted after its process had exited.
     Restarted {
-        /// Which.
+        /// The restarted node.
         node: u8,
     },
-    /// A write.
+    /// The demo attempted a write.
     Write {
-        /// Over whose nexus.
+        /// The nexus used for the write.
         over: String,
         /// The SAM status.
         status: String,
-        /// It was performed.
+        /// Whether the disk performed the write.
         performed: bool,
     },
-    /// Where the time of a takeover went.
+    /// The time spent in each phase of a takeover.
     Takeover {
         /// The owner that was lost.
         from: u8,
-        /// The next one.
+        /// The new owner.
         by: u8,
         /// The phases.
         #[serde(flatten)]
         phases: Phases,
     },
-    /// The end.
+    /// The final results.
     Verdict(Verdict),
 }
 
 impl Told {
-    /// Of this moment.
+    /// Creates an event with the current time.
     pub(super) fn now(what: What) -> Self {
         let at = crate::clock::now();
         Self { at, what }
     }
 
-    /// When.
+    /// Returns the event's monotonic time.
     pub(super) const fn at_ns(&self) -> u64 {
         self.at.monotonic_ns
     }
 
-    /// Is it the heading of an act?
+    /// Returns whether the event is the heading of a step.
     pub(super) const fn begins_an_act(&self) -> bool {
         matches!(self.what, What::Act { .. })
     }
 
-    /// As a line of a timeline that began then.
+    /// Returns the event as a line in a timeline that started at `began_ns`.
     pub(super) const fn line(&self, began_ns: u64) -> Line<'_> {
         Line {
             told: self,
@@ -166,7 +166,7 @@ impl Line<'_> {
     }
 }
 
-/// One line: every phase, and the sum.
+/// Writes the phases and totals of a takeover on one line.
 fn takeover(page: &mut dyn Write, phases: &Phases) -> io::Result<()> {
     let parts: Vec<String> = NAMES
         .iter()

@@ -1,4 +1,4 @@
-//! What is checked of what happened: safety, from the nodes' own words and from the medium.
+//! The demo's safety checks, based on the nodes' events and the contents of the medium.
 
 use super::played::{LAST_WORDS, Played, Struck, Written};
 use crate::arbitrate::record::{Record, What, ms};
@@ -9,37 +9,37 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::time::Duration;
 
-/// Was the owner and lost it.
+/// The exit code of an owner that lost the disk.
 const LOST: Option<i32> = Some(106);
 
 /// One check.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Check {
-    /// What must hold.
+    /// The property that must hold.
     name: &'static str,
-    /// It does.
+    /// Whether the property held.
     passed: bool,
-    /// What was seen.
+    /// A description of what was observed.
     seen: String,
 }
 
-/// All checks, and the figures that people ask for.
+/// The results of all checks, and the key timings.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Verdict {
     checks: Vec<Check>,
     passed: usize,
     failed: usize,
-    /// From the owner's death until the disk refused everybody but the next one.
+    /// Time from the owner's death until the disk refused all nodes except its successor.
     takeover_held_ms: Option<f64>,
-    /// From the owner's death until the next one could start what the disk cannot fence.
+    /// Time from the owner's death until its successor could start work that the disk cannot fence.
     takeover_owner_ms: Option<f64>,
-    /// From the request to stop until the next one was the owner.
+    /// Time from the stop request until the next node was the owner.
     handover_owner_ms: Option<f64>,
-    /// From SIGCONT until the owner that had been paused knew that it is none any more.
+    /// Time from SIGCONT until the paused owner noticed that it had lost the disk.
     noticed_ms: Option<f64>,
 }
 
-/// One node's hold on the disk: from its first clean round to its end.
+/// One node's term of ownership, starting at its first clean round.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Term {
     node: u8,
@@ -49,7 +49,7 @@ struct Term {
     ended_ns: Option<u64>,
 }
 
-/// Judges.
+/// Runs all checks on the history.
 pub(super) fn judge(played: &Played) -> Verdict {
     let terms = terms(played);
     let mut checks = vec![
@@ -87,7 +87,7 @@ pub(super) fn judge(played: &Played) -> Verdict {
     }
 }
 
-/// When something of this kind happened first, after that time.
+/// Returns the time of the first matching event since `after_ns`.
 fn first(played: &Played, after_ns: u64, wanted: fn(&What) -> bool) -> Option<u64> {
     let times = played
         .records
@@ -97,7 +97,8 @@ fn first(played: &Played, after_ns: u64, wanted: fn(&What) -> bool) -> Option<u6
     times.min()
 }
 
-/// The terms, by the time at which the disk was held. A killed or paused node's ends when it was struck.
+/// Returns the terms in the order in which they began. A killed or paused node's term ends when it
+/// was signalled.
 fn terms(played: &Played) -> Vec<Term> {
     let mut records: Vec<_> = played.records.iter().collect();
     records.sort_by_key(|record| record.monotonic_ns);
@@ -127,7 +128,8 @@ fn terms(played: &Played) -> Vec<Term> {
             record.what,
             What::LogParking { .. } | What::Stopped { .. } | What::Fenced { .. }
         ) {
-            // Asked to stop it is still the owner; it is over when the mark is sent, the disk is free, or the proof is void.
+            // A stop request does not end the term. It ends when the mark is sent, the disk is
+            // released, or the proof expires.
             own.ended_ns = Some(record.monotonic_ns);
         }
     }
@@ -137,7 +139,7 @@ fn terms(played: &Played) -> Vec<Term> {
     terms
 }
 
-/// When its process was killed or paused.
+/// Returns when the term's process was killed or paused.
 fn struck(played: &Played, term: &Term) -> Option<u64> {
     [played.killed, played.paused]
         .into_iter()
@@ -186,7 +188,8 @@ fn stranger_refused(played: &Played) -> Check {
     }
 }
 
-/// Until it was deposed the disk was the dead one's; what it had in flight may be performed till then.
+/// Checks that the killed owner's writes are refused after the takeover. Until then it still holds
+/// the disk, so its in-flight writes may succeed.
 fn dead_owner_refused(played: &Played, terms: &[Term]) -> Check {
     let writes = &played.writes;
     let deposed_ns = terms.get(1).map(|term| term.held_ns);
@@ -233,7 +236,7 @@ fn paused_owner_notices(played: &Played) -> Check {
     }
 }
 
-/// The first word of the paused owner, after it was continued, that it is none any more.
+/// Returns the first event in which the resumed owner reports that it has lost the disk.
 fn noticed(played: &Played) -> Option<&Record> {
     let Struck { node, .. } = played.paused?;
     let (continued_ns, _) = played.continued?;
@@ -245,7 +248,8 @@ fn noticed(played: &Played) -> Option<&Record> {
     told.min_by_key(|record| record.monotonic_ns)
 }
 
-/// The log on the disk is claimed once a term, by its owner, and ends with the last.
+/// Checks that each term's owner claimed the log exactly once, and that the log ends with the last
+/// epoch.
 fn an_epoch_a_term(played: &Played, terms: &[Term]) -> Check {
     let mut claims: Vec<(u64, u8, u64)> = played
         .records
@@ -277,7 +281,7 @@ fn an_epoch_a_term(played: &Played, terms: &[Term]) -> Check {
     }
 }
 
-/// The last owner holds the disk still, and has said in the log that it writes nothing more.
+/// Checks that the last owner still holds the disk and has written the parked mark to the log.
 fn parked(played: &Played, terms: &[Term]) -> Check {
     let key = terms.last().and_then(|term| term.key.clone());
     let mark = played.log.as_ref().and_then(|root| root.parked);
@@ -320,12 +324,12 @@ fn words(written: Option<Written>) -> String {
 }
 
 impl Verdict {
-    /// How many checks failed.
+    /// Returns the number of failed checks.
     pub(super) const fn failed(&self) -> usize {
         self.failed
     }
 
-    /// For people.
+    /// Writes the results as text.
     pub(super) fn text(&self, page: &mut dyn Write) -> io::Result<()> {
         writeln!(page)?;
         for check in &self.checks {

@@ -10,7 +10,7 @@ use crate::words::quoted;
 use scsi::disk::Way;
 use scsi::reservation::{Capabilities, Support};
 
-/// The options of a verb that sends REGISTER.
+/// The options of a command that sends REGISTER.
 #[derive(clap::Args, Clone, Copy, Debug, Default)]
 pub(crate) struct AptplArgs {
     /// Switch APTPL on: all hosts' registrations and the reservation survive a power loss of the
@@ -22,12 +22,12 @@ pub(crate) struct AptplArgs {
     no_aptpl: bool,
 }
 
-/// What the REGISTER commands of one change do about APTPL.
+/// The APTPL setting for the REGISTER commands of one change.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Aptpl {
     /// The bit to send.
     pub(crate) bit: bool,
-    /// What the disk reported before the change.
+    /// The capabilities that the disk reported before the change.
     pub(crate) can: Capabilities,
     requested: Option<bool>,
 }
@@ -62,13 +62,13 @@ impl AptplArgs {
 }
 
 impl Aptpl {
-    /// Repeats the disk's present state.
+    /// Returns the setting that preserves the disk's current state.
     pub(crate) fn keep(session: &mut Session) -> Result<Self, Failure> {
         AptplArgs::default().resolve(session)
     }
 
-    /// Whether the user asked for a state that the disk is not known to have. That takes a REGISTER
-    /// even if every path has the right key.
+    /// Returns whether the user asked for a state that the disk is not known to have. That requires
+    /// a REGISTER even if every path has the right key.
     pub(crate) fn needs_register(&self) -> bool {
         match self.requested {
             Some(true) => self.can.aptpl_active != Support::Yes,
@@ -77,14 +77,14 @@ impl Aptpl {
         }
     }
 
-    /// What the operator should know about the effect on other hosts.
+    /// Returns a note for the operator about the effect on other hosts.
     pub(crate) fn remark(&self, session: &Session) -> Option<String> {
         let text = match (self.requested, self.can.aptpl_active) {
             (Some(false), Support::Yes) => {
                 "APTPL is switched off for all hosts: a power loss of the target now removes every \
                  registration and the reservation"
             }
-            // The kernel's calls set the bit whatever is passed to them.
+            // The kernel's ioctls always set the bit, regardless of their arguments.
             (None, Support::Unknown) if session.disk.paths[0].way != Way::IocPr => {
                 "the disk does not report whether APTPL is active; if any host relies on it, pass \
                  --aptpl"
@@ -94,7 +94,7 @@ impl Aptpl {
         Some(text.to_owned())
     }
 
-    /// Reads back that APTPL is off, if the user asked for that. Some targets force it on.
+    /// Verifies that APTPL is off, if the user asked for that. Some targets force it on.
     pub(crate) fn verify_off(&self, session: &mut Session) -> Result<(), Failure> {
         if self.requested == Some(false) && Self::keep(session)?.bit {
             let what = "APTPL is still active";
@@ -104,7 +104,7 @@ impl Aptpl {
     }
 }
 
-/// The failure for an option that this disk does not have.
+/// Returns the error for an option that this disk does not support.
 pub(crate) fn unsupported(session: &Session, option: &str, why: &str) -> Failure {
     let disk = session.name();
     Failure::new(

@@ -1,4 +1,5 @@
-//! What a disk can do, as JSON and as text. "Unknown" is said as such: nothing is guessed.
+//! Formats a disk's capabilities as JSON and as text. Unknown capabilities are shown as unknown,
+//! never guessed.
 
 use scsi::reservation::{Capabilities, ReservationType, Support};
 use serde_json::{Value, json};
@@ -20,7 +21,7 @@ const fn word(support: Support) -> &'static str {
     }
 }
 
-/// As a document has it: true, false, or null where nobody tells.
+/// Returns the capabilities as JSON: true, false, or null if unknown.
 pub(crate) fn json(can: &Capabilities) -> Value {
     json!({
         "spc2": support(can.spc2),
@@ -51,7 +52,7 @@ pub(crate) fn json(can: &Capabilities) -> Value {
     })
 }
 
-/// As a person reads it.
+/// Writes the capabilities as text.
 pub(crate) fn text(page: &mut dyn Write, can: &Capabilities) -> io::Result<()> {
     let types = can.types.map_or_else(
         || "not told".to_owned(),

@@ -1,6 +1,7 @@
-//! The size of a disk that no kernel tells (`iscsi://`): by READ CAPACITY, where it may be asked.
+//! Uses READ CAPACITY to find the size of a disk that the kernel does not know (`iscsi://`).
 //!
-//! Under another nexus's SPC-2 reservation it is refused; then the size stays unknown, which is no error.
+//! The command is refused under another nexus's SPC-2 reservation. The size then stays unknown,
+//! which is not an error.
 
 use super::session::Session;
 use scsi::device::{Data, Device};
@@ -9,10 +10,10 @@ use scsi::wire::cdb::Command;
 use scsi::wire::status::Status;
 use std::time::Duration;
 
-/// An attention that came up since the last command takes the place of the answer once.
+/// Number of attempts. The first may return a pending unit attention instead of the data.
 const ATTEMPTS: usize = 2;
 
-/// Asks for the size if it is not known, over the first path that tells it.
+/// Fills in the disk's size, if it is unknown, from the first path that reports it.
 pub(crate) fn complete(session: &mut Session) {
     let bound = session.bound();
     let identity = &mut session.disk.identity;
@@ -29,7 +30,7 @@ pub(crate) fn complete(session: &mut Session) {
     }
 }
 
-/// Number and size of the blocks.
+/// Returns the block count and the block size.
 fn size(device: &mut Box<dyn Device>, bound: Duration) -> Option<(u64, u32)> {
     let short = ask(device, Command::ReadCapacity10, Capacity10::LENGTH, bound)?;
     let short = Capacity10::parse(&short).ok()?;

@@ -1,11 +1,12 @@
-//! Making a change: send it, read back what is true, write the audit event, report.
+//! Executes a change: sends its commands, reads the state back, writes the audit event and reports
+//! the result.
 //!
 //! Invariants:
-//! * nothing is called done before it was read back;
-//! * a change that was sent is always followed by a read-back and an audit event, also when it failed or
-//!   the operator interrupted it;
-//! * commands are sent in order; after one that was not performed, only those that undo a temporary
-//!   key or replace the refused command.
+//! * No change is reported as done until it has been read back.
+//! * Once a change is sent, a read-back and an audit event always follow, even if the change failed
+//!   or the operator interrupted it.
+//! * Commands are sent in order. After a command that was not performed, only commands that undo a
+//!   temporary key or replace the refused one are sent.
 
 use super::condition::Condition;
 use super::diff;
@@ -28,28 +29,28 @@ use std::path::Path;
 pub(crate) struct Step {
     /// The path's index.
     pub(crate) path: usize,
-    /// What is sent.
+    /// The command to send.
     pub(crate) verb: Verb,
 }
 
-/// Judges the state after the change: is it what was asked for?
+/// Validates that the state after a change is the requested one.
 pub(crate) type Expectation = Box<dyn Fn(&Condition) -> Result<(), Failure>>;
 
-/// A change that is to be made.
+/// A planned change.
 pub(crate) struct Change {
-    /// Its name in the audit event and in the report.
+    /// The change's name in the audit event and in the report.
     pub(crate) name: &'static str,
     /// The commands, in order; at least one.
     pub(crate) steps: Vec<Step>,
-    /// What must be true afterwards.
+    /// The condition that must hold afterwards.
     pub(crate) expectation: Expectation,
-    /// Ask for admission too (SPC-2 verbs and resets).
+    /// Whether to also check that the disk admits this nexus (for SPC-2 commands and resets).
     pub(crate) spc2: bool,
-    /// What the operator should know about it.
+    /// Notes for the operator.
     pub(crate) remarks: Vec<String>,
 }
 
-/// What was done, as it is printed.
+/// The printable result of a change.
 #[derive(Debug)]
 pub(crate) struct ChangeReport {
     about: About,
@@ -60,7 +61,7 @@ pub(crate) struct ChangeReport {
     met: Vec<Met>,
     before: Condition,
     after: Condition,
-    /// Nothing was sent: nothing to audit.
+    /// The audit event, or `None` if nothing was sent.
     audit: Option<audit::Event>,
 }
 
@@ -72,7 +73,7 @@ struct Command {
     performed: bool,
 }
 
-/// Makes the change and prints what came of it.
+/// Executes the change and prints the result.
 pub(crate) fn make(
     session: &mut Session,
     context: &mut Context,
@@ -84,7 +85,7 @@ pub(crate) fn make(
     context.output.report(&report)
 }
 
-/// Makes the change; what came of it is the caller's to print.
+/// Executes the change and returns the report for the caller to print.
 pub(crate) fn carry_out(
     session: &mut Session,
     interrupts: &Interrupts,
@@ -101,7 +102,7 @@ pub(crate) fn carry_out(
 pub(crate) struct Sender<'a> {
     /// The disk.
     pub(crate) session: &'a mut Session,
-    /// The signals, for a change that waits.
+    /// The interrupt handler, for a change that waits.
     pub(crate) interrupts: &'a Interrupts,
     commands: Vec<Command>,
     met: Vec<Met>,
@@ -136,7 +137,7 @@ impl Sender<'_> {
     }
 }
 
-/// Like [`carry_out`], but `send` decides which commands are sent. The caller arms the interrupts.
+/// Like [`execute`], but `send` decides which commands are sent. The caller arms the interrupts.
 pub(crate) fn carry_out_by(
     session: &mut Session,
     interrupts: &Interrupts,
@@ -186,13 +187,13 @@ pub(crate) fn carry_out_by(
 
 fn read_back(session: &mut Session, change: &Change) -> Condition {
     match change.steps.first() {
-        // The nexus that acted is the one whose admission is asked.
+        // Check admission on the nexus that sent the command.
         Some(step) if change.spc2 => Condition::with_admission(session, step.path),
         Some(_) | None => Condition::read(session),
     }
 }
 
-/// What the change came to: `None` when it is done and reads so.
+/// Returns the change's failure, or `None` if it succeeded and the read-back confirms that.
 fn judge(
     change: &Change,
     commands: &[Command],
@@ -227,7 +228,7 @@ fn judge(
     Some(failure)
 }
 
-/// What was asked to survive a power loss does not, although GOOD was answered.
+/// Returns a failure if APTPL was requested but is not active, although the disk returned GOOD.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "the other verbs carry no APTPL"
@@ -251,7 +252,7 @@ fn forgets_aptpl(session: &mut Session, change: &Change, after: &Condition) -> O
                 .to_owned()
         }
         Ok(_) => return None,
-        // A disk may register and not report capabilities.
+        // A disk may accept registrations without reporting its capabilities.
         Err(why) if matches!(why.exit, Exit::Unsupported | Exit::IllegalRequest) => return None,
         Err(why) => format!(
             "whether APTPL is active cannot be read back: {}",
@@ -268,7 +269,8 @@ fn forgets_aptpl(session: &mut Session, change: &Change, after: &Condition) -> O
     Some(failure)
 }
 
-/// GOOD was answered, and what reads back is not so, by nobody else's doing that could be seen.
+/// Returns the failure for a command that got GOOD but whose read-back differs, with no sign that
+/// another host caused the difference.
 pub(crate) fn reads_otherwise(what: &str, disk: &str) -> Failure {
     Failure::new(
         Exit::Unknown,
@@ -278,7 +280,8 @@ pub(crate) fn reads_otherwise(what: &str, disk: &str) -> Failure {
     .outcome(Outcome::Unknown)
 }
 
-/// The state after a change. Unreadable, it is a failure: what was not read back is not done.
+/// Returns the state after a change. Fails if it is unreadable, because an unverified change does
+/// not count as done.
 pub(crate) fn read_back_of<'a>(after: &'a Condition, disk: &str) -> Result<&'a Reading, Failure> {
     after
         .persistent

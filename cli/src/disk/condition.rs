@@ -1,5 +1,5 @@
-//! What a disk looks like before and after a change: its persistent state, and whether this path is shut
-//! out by an SPC-2 reservation. What cannot be read is said, not guessed.
+//! A disk's condition before or after a change: its persistent state, and whether an SPC-2
+//! reservation locks this path out. Anything unreadable is reported as such, never guessed.
 
 use super::session::{Met, Reading, Session};
 use super::view;
@@ -8,31 +8,31 @@ use scsi::reservation::{Answer, Verb};
 use serde_json::{Value, json};
 use std::io::{self, Write};
 
-/// What TEST UNIT READY says of this path. Under an SPC-2 reservation the holder is unknowable from
-/// outside.
+/// Whether the disk admits this path, according to TEST UNIT READY. The holder of an SPC-2
+/// reservation cannot be queried.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Admission {
-    /// Commands of this path are served: nobody has an SPC-2 reservation, or this nexus has it.
+    /// The disk serves this path: either there is no SPC-2 reservation, or this nexus holds it.
     Admitted,
     /// Another nexus has an SPC-2 reservation.
     ShutOut,
-    /// It cannot be told; why.
+    /// Admission could not be determined, for the given reason.
     Unclear(String),
 }
 
-/// What a disk looks like.
+/// A snapshot of a disk's reservation state.
 #[derive(Clone, Debug)]
 pub(crate) struct Condition {
     /// The persistent state, or why it cannot be read.
     pub(crate) persistent: Result<Reading, String>,
-    /// Whether this path is shut out; `None` where nobody asked.
+    /// Whether this path is admitted, or `None` if that was not checked.
     pub(crate) admission: Option<Admission>,
-    /// Attentions that were drained by asking.
+    /// The attentions that the queries drained.
     pub(crate) met: Vec<Met>,
 }
 
 impl Condition {
-    /// The persistent state alone, which is there.
+    /// Wraps a persistent state that has already been read.
     pub(crate) fn of_reading(mut reading: Reading) -> Self {
         Self {
             met: std::mem::take(&mut reading.met),
@@ -41,7 +41,7 @@ impl Condition {
         }
     }
 
-    /// Reads the persistent state; where that fails, says why.
+    /// Reads the persistent state, or records why that failed.
     pub(crate) fn read(session: &mut Session) -> Self {
         match session.read() {
             Ok(reading) => Self::of_reading(reading),
@@ -53,7 +53,7 @@ impl Condition {
         }
     }
 
-    /// Asks over this path whether it is shut out, then reads the persistent state.
+    /// Checks whether `path` is admitted, then reads the persistent state.
     pub(crate) fn with_admission(session: &mut Session, path: usize) -> Self {
         let (admission, mut met) = admission(session, path);
         let mut condition = Self::read(session);
@@ -65,12 +65,11 @@ impl Condition {
         }
     }
 
-    /// The reading, where there is one.
+    /// Returns the persistent state, if it could be read.
     pub(crate) fn reading(&self) -> Option<&Reading> {
         self.persistent.as_ref().ok()
     }
 
-    /// As a document has it.
     pub(crate) fn json(&self) -> Value {
         let mut value = match &self.persistent {
             Ok(reading) => view::state_json(reading),
@@ -82,7 +81,7 @@ impl Condition {
         value
     }
 
-    /// As a person reads it.
+    /// Writes the condition as text.
     pub(crate) fn text(&self, page: &mut dyn Write) -> io::Result<()> {
         if let Some(admission) = &self.admission {
             writeln!(page, "SPC-2       {}", admission.words())?;
@@ -95,7 +94,7 @@ impl Condition {
 }
 
 impl Admission {
-    /// As JSON spells it.
+    /// Returns the name used in JSON.
     pub(crate) const fn name(&self) -> &'static str {
         match self {
             Self::Admitted => "admitted",
@@ -104,7 +103,7 @@ impl Admission {
         }
     }
 
-    /// As a person reads it.
+    /// Describes the admission state for the user.
     pub(crate) fn words(&self) -> String {
         match self {
             Self::Admitted => {
@@ -120,7 +119,7 @@ impl Admission {
     }
 }
 
-/// Asks over this path whether it is shut out.
+/// Checks whether the disk admits `path`.
 pub(crate) fn admission(session: &mut Session, path: usize) -> (Admission, Vec<Met>) {
     let verb = Verb::TestUnitReady;
     let exchange = session.perform(path, &verb);

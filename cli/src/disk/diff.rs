@@ -1,4 +1,4 @@
-//! What changed between two readings of a disk.
+//! The differences between two readings of a disk's state.
 
 use super::view;
 use scsi::reservation::{Key, NexusId, PersistentState, Registration, Reservation};
@@ -8,27 +8,27 @@ use std::collections::BTreeMap;
 /// One difference.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Difference {
-    /// A nexus is registered that was not, or under another key.
+    /// A nexus has registered, or has changed to this key.
     Added(Registration),
-    /// A registration is gone, or has another key.
+    /// A registration was removed, or its key was replaced.
     Removed(Registration),
-    /// The reservation is another.
+    /// The reservation changed.
     Holder {
-        /// What it was.
+        /// The previous reservation.
         from: Option<Reservation>,
-        /// What it is.
+        /// The current reservation.
         to: Option<Reservation>,
     },
-    /// PRGENERATION counted on: somebody registered, preempted or cleared.
+    /// PRGENERATION advanced, because a nexus registered, preempted or cleared.
     Generation {
-        /// What it was.
+        /// The previous generation.
         from: u32,
-        /// What it is.
+        /// The current generation.
         to: u32,
     },
 }
 
-/// The differences, in the order in which a person tells them: who went, who came, who holds, the count.
+/// Returns the differences in display order: removals, additions, the holder, the generation.
 pub(crate) fn between(before: &PersistentState, after: &PersistentState) -> Vec<Difference> {
     let gone = missing_in(before, after)
         .into_iter()
@@ -50,8 +50,8 @@ pub(crate) fn between(before: &PersistentState, after: &PersistentState) -> Vec<
     differences
 }
 
-/// Registrations of `one` that `other` does not have. Where nexuses are not told the same key may stand
-/// several times, so equal ones are counted against each other.
+/// Returns the registrations in `one` that are not in `other`. If the disk does not report nexuses,
+/// a key may appear several times, so duplicates are matched one to one.
 fn missing_in(one: &PersistentState, other: &PersistentState) -> Vec<Registration> {
     let mut twins: BTreeMap<_, usize> = BTreeMap::new();
     for entry in &other.registrations {
@@ -70,13 +70,13 @@ fn missing_in(one: &PersistentState, other: &PersistentState) -> Vec<Registratio
         .collect()
 }
 
-/// What makes a registration the same one; who holds is told by [`Difference::Holder`].
+/// Returns the fields that identify a registration. [`Difference::Holder`] covers the holder.
 fn who(entry: &Registration) -> (Key, Option<&NexusId>) {
     (entry.key, entry.nexus.as_ref())
 }
 
 impl Difference {
-    /// The name of its kind.
+    /// Returns the name of this kind of difference.
     pub(crate) const fn name(&self) -> &'static str {
         match self {
             Self::Added(_) => "registration-added",
@@ -86,7 +86,7 @@ impl Difference {
         }
     }
 
-    /// Its own fields.
+    /// Returns the JSON fields specific to this kind of difference.
     pub(crate) fn json(&self) -> Value {
         match self {
             Self::Added(entry) | Self::Removed(entry) => {
@@ -100,7 +100,7 @@ impl Difference {
         }
     }
 
-    /// One line.
+    /// Describes the difference in one line.
     pub(crate) fn words(&self) -> String {
         match self {
             Self::Added(entry) => format!("+ {}  {}", entry.key, view::nexus_words(entry)),

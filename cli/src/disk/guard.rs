@@ -1,11 +1,11 @@
-//! What no operator's verb does to a disk, whatever is said on the command line: the accidents that have
-//! no way back.
+//! Guards that keep an operator's command from causing irreversible accidents, even if it is
+//! confirmed on the command line.
 
 use scsi::disk::Disk;
 use scsi::reservation::Key;
 
-/// Why a reset, a clear, a preempt or an arbitration is refused on this disk: it is in use on this very
-/// host.
+/// Returns a refusal for each use of the disk on this host. Any use rules out a reset, a clear, a
+/// preempt or an arbitration.
 pub(crate) fn in_use(disk: &Disk) -> Vec<String> {
     disk.usages
         .iter()
@@ -13,7 +13,7 @@ pub(crate) fn in_use(disk: &Disk) -> Vec<String> {
         .collect()
 }
 
-/// Why preempting this key is refused without `--own-key`: it is this host's own.
+/// Returns a refusal if `victim` is this host's own key, which only `--own-key` may preempt.
 pub(crate) fn own_key(victim: Key, key: Key) -> Option<String> {
     (victim == key).then(|| {
         format!(

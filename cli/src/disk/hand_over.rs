@@ -1,4 +1,5 @@
-//! `qctl disk hand-over`: the arbiter of this machine that owns a disk stops in good order, and the next node takes it.
+//! `qctl disk hand-over`: cleanly stops the local arbiter that owns a disk, so that the next node
+//! takes it.
 
 use super::held::{Host, nodes};
 use super::session::{DiskArg, Session};
@@ -17,10 +18,10 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
-/// From one look to the next.
+/// Interval between polls.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long one look at the disk may take.
+/// Timeout for one read of the disk's state.
 const LOOK_MAX: Duration = Duration::from_secs(5);
 
 /// `qctl disk hand-over`.
@@ -40,10 +41,10 @@ pub(crate) struct Args {
     /// The disk, as `qctl disk held` prints it, or its WWID
     #[arg(value_name = "DISK")]
     disk: String,
-    /// To this node: it has to wait for the disk
+    /// The intended new owner, which must already be waiting for the disk
     #[arg(long, value_name = "NODE", value_parser = clap::value_parser!(u8).range(1..))]
     to: Option<u8>,
-    /// How long the whole of it may take
+    /// Timeout for the whole hand-over
     #[arg(long, value_name = "DURATION", default_value = "1m",
           value_parser = crate::args::positive_duration)]
     within: Duration,
@@ -52,7 +53,7 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// Hands it over, and says who has it then.
+    /// Hands the disk over and reports the new owner.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let folder = self.host.runtime_dir();
         let owner = self.owner(&folder)?;
@@ -94,7 +95,7 @@ impl Args {
         }
     }
 
-    /// The arbiter of this host that owns the disk.
+    /// Finds the arbiter on this host that owns the disk.
     fn owner(&self, folder: &Path) -> Result<Presence, Failure> {
         let link = |name: &str| Path::new(name).canonicalize().ok();
         let is_it = |presence: &Presence| {
@@ -119,7 +120,7 @@ impl Args {
         }
     }
 
-    /// A node that does not wait would not take it.
+    /// Fails unless the node of `--to` is waiting, because it would otherwise not take the disk.
     fn refuse_stranger(&self, owner: &Presence) -> Result<(), Failure> {
         let Some(wanted) = self.to else {
             return Ok(());
@@ -141,7 +142,7 @@ impl Args {
 
 fn stop(owner: &Presence) -> Result<(), Failure> {
     let told = kill(Pid::from_raw(owner.pid), Signal::SIGTERM);
-    // One that has ended meanwhile has given the disk back.
+    // An arbiter that has already exited has released the disk.
     told.or_else(|errno| {
         if errno == Errno::ESRCH {
             Ok(())
@@ -158,7 +159,7 @@ fn stop(owner: &Presence) -> Result<(), Failure> {
     })
 }
 
-/// Who holds the disk after this owner.
+/// Waits for the node that holds the disk after `owner`, and returns it.
 fn next_owner(owner: &Presence, end: Duration, context: &Context) -> Result<u8, Failure> {
     let disk = DiskArg {
         disk: owner.disk.clone(),

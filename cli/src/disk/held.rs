@@ -1,6 +1,7 @@
-//! `qctl disk held`: which shared disks this machine holds or contends for, and who waits for them.
+//! `qctl disk held`: lists the shared disks that this machine holds or contends for, and the nodes
+//! that wait for them.
 //!
-//! Nothing is opened and nothing is sent: the arbiters of this host say so themselves.
+//! No disk is opened and no command is sent to one. The data comes from this host's arbiters.
 
 use crate::Context;
 use crate::arbitrate::presence::{self, Presence};
@@ -14,19 +15,19 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The service answers from its memory.
+/// Timeout for the service, which replies from memory.
 const SERVICE_WITHIN: Duration = Duration::from_secs(2);
 
-/// Whose files are looked at.
+/// The host whose files are read.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct Host {
-    /// Play a host whose folders are below this one
+    /// Simulate a host whose directories are below this one
     #[arg(long, value_name = "DIR", hide = true)]
     host_files: Option<PathBuf>,
 }
 
 impl Host {
-    /// Where the arbiters of this host have their locks.
+    /// Returns the lock directory of this host's arbiters.
     pub(super) fn runtime_dir(&self) -> PathBuf {
         let played = self.host_files.as_ref().map(|folder| folder.join("run"));
         played.unwrap_or_else(quorum::host::confined_runtime_dir)
@@ -56,7 +57,7 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// Prints them.
+    /// Prints the disks.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let mut disks: Vec<Held> = presence::all(&self.host.runtime_dir())
             .into_iter()
@@ -72,7 +73,7 @@ impl Args {
     }
 }
 
-/// The quorum disk of the cluster, where its service runs here and owns it.
+/// Returns the cluster's quorum disk, if the local service is running and owns it.
 fn of_service(socket: &Path) -> Option<Held> {
     let status = AdminClient::new(socket).ask(&GetStatus {}, SERVICE_WITHIN);
     let status = status.ok()?;
@@ -168,7 +169,7 @@ impl Report for List {
     }
 }
 
-/// Nodes in words.
+/// Formats a list of node numbers.
 pub(super) fn nodes(numbers: &[u8]) -> String {
     let names: Vec<String> = numbers.iter().map(|node| format!("node {node}")).collect();
     names.join(", ")

@@ -1,16 +1,15 @@
-//! `qctl disk`: what an operator asks of one shared disk, and does to it.
+//! `qctl disk`: operator commands that inspect or change a shared disk.
 //!
-//! | file | what it is |
-//! |---|---|
-//! | [`opening`], [`session`] | a disk that was opened by name; each command bounded, each attention told |
-//! | [`own`] | which registrations are this host's |
-//! | [`turn`] | whose turn it is to be this host's one iSCSI nexus for changes |
-//! | [`condition`], [`diff`], [`view`] | what a disk looks like, what changed, in JSON and in words |
-//! | [`recorded`] | what a log on the disk says |
-//! | [`guard`], [`plan`], [`change`] | what is never done, what takes consent, and how a change is made |
-//! | [`aptpl`], [`temporary_key`] | the APTPL bit of a REGISTER; keys that last for one command |
-//! | [`parallel`] | one job for each of many disks |
-//! | the rest | one file, or folder, for each verb |
+//! * [`opening`], [`session`]: opens a disk by name, applies timeouts and reports attentions.
+//! * [`own`]: identifies this host's registrations.
+//! * [`nexus_lock`]: serialises the use of this host's single iSCSI nexus for changes.
+//! * [`condition`], [`diff`], [`view`]: a disk's state and its changes, as JSON and as text.
+//! * [`recorded`]: information from a log on the disk.
+//! * [`guard`], [`plan`], [`change`]: safety guards, confirmation, and executing a change.
+//! * [`aptpl`], [`temporary_key`]: the APTPL bit of a REGISTER; keys that last for one command.
+//! * [`parallel`]: runs a job on many disks at once.
+//!
+//! Each remaining file or directory implements one subcommand.
 
 pub(crate) mod aptpl;
 pub(crate) mod capabilities;
@@ -60,18 +59,18 @@ pub(crate) struct Args {
 
 #[derive(clap::Subcommand, Debug)]
 enum Verb {
-    /// The disks of this host, and what this process may do with them
+    /// List this host's disks, and what this process may do with them
     List(list::Args),
-    /// Explain a disk: what it is, who is registered, who holds what
+    /// Show a disk's identity, registrations and reservation
     Show(show::Args),
-    /// Can it be trusted as a quorum disk? Reads only, unless told otherwise
+    /// Check whether a disk is suitable as a quorum disk (read-only by default)
     Check(check::Args),
     /// The second side of `check --with`, which ssh starts
     #[command(hide = true)]
     CheckAgent,
-    /// Stream what changes
+    /// Print changes to a disk's reservations as they happen
     Watch(watch::Args),
-    /// Which disks this machine holds, and who waits for them
+    /// List the disks that this machine holds, and the nodes that wait for them
     Held(held::Args),
     /// Hand a disk that this machine holds to another node
     HandOver(hand_over::Args),
@@ -88,7 +87,7 @@ enum Verb {
 }
 
 impl Args {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.verb {
             Verb::List(args) => args.run(context),

@@ -1,9 +1,9 @@
-//! Opening a disk by name, with what the global options put around its devices: `--trace` and `--fault`.
+//! Opens a disk by name, and wraps its devices according to `--trace` and `--fault`.
 //!
 //! ```text
-//!   verbs ── bound ── trace ── faults ── device
+//!   operations ── timeout ── trace ── faults ── device
 //! ```
-//! The trace is outside the faults: it shows what the verbs see.
+//! The trace wraps the fault injection, so it shows the results that the operations see.
 
 use crate::exit::{Exit, Failure};
 use crate::words::quoted;
@@ -26,7 +26,7 @@ pub(crate) fn open(name: &str, global: &Global, options: &Options<'_>) -> Result
     open_by(name, global, options, scsi::disk::open)
 }
 
-/// Opens the disk without finding out what on this host uses it, which is slow with many disks.
+/// Opens the disk without detecting its uses on this host, which is slow with many disks.
 pub(crate) fn open_without_usages(
     name: &str,
     global: &Global,
@@ -86,9 +86,10 @@ fn open_by(
     open(name, &options).map_err(|error| Failure::of_open(&error))
 }
 
-/// Refuses to look at an emulated disk that is not there: opening it would make one, and looking makes nothing.
+/// Rejects an emulated disk that does not exist. Opening would create it, which a read-only command
+/// must not do.
 pub(crate) fn refuse_missing(name: &str) -> Result<(), Failure> {
-    // What is no name of an emulated disk says so when it is opened.
+    // Any other name is validated when it is opened.
     let Ok(parsed) = Name::parse(name) else {
         return Ok(());
     };
@@ -108,7 +109,7 @@ pub(crate) fn refuse_missing(name: &str) -> Result<(), Failure> {
     ))
 }
 
-/// Refuses to make a file where devices are: a name there that leads to nothing is a slip of the pen.
+/// Refuses to create a file under `/dev`, where a nonexistent name is most likely a typo.
 pub(crate) fn refuse_new_device(file: &Path) -> Result<(), Failure> {
     let is_among_devices = file.starts_with("/dev") && !file.starts_with("/dev/shm");
     if is_among_devices && !file.exists() {
@@ -117,13 +118,13 @@ pub(crate) fn refuse_new_device(file: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Refuses a name that leads to no block device, nor to a unit that is reached past the kernel.
+/// Rejects a name that is neither a device nor a disk accessed from user space.
 pub(crate) fn refuse_file(name: &str) -> Result<(), Failure> {
     if name.starts_with("emu:") || name.starts_with("iscsi:") {
         return Ok(());
     }
     match std::fs::metadata(name) {
-        // Whoever opens it tells why it cannot.
+        // Opening the disk reports this error later.
         Err(error) if error.kind() != io::ErrorKind::NotFound => Ok(()),
         Err(_) => Err(no_device(name)),
         Ok(found) if found.is_file() || found.is_dir() => Err(Failure::usage(
@@ -143,7 +144,7 @@ fn no_device(name: &str) -> Failure {
     )
 }
 
-/// The schedule of `--fault`, whose every rule can be carried out by a wrapper.
+/// Parses the schedule of `--fault`, and checks that a device wrapper can apply all its rules.
 fn schedule(global: &Global) -> Result<Option<Schedule>, Failure> {
     let Some(text) = &global.fault else {
         return Ok(None);
@@ -156,7 +157,7 @@ fn schedule(global: &Global) -> Result<Option<Schedule>, Failure> {
     }
 }
 
-/// One schedule for all handles of a way.
+/// Wraps all handles of a transport so that they share one fault schedule.
 fn faulty(handles: Vec<Box<dyn Device>>, schedule: &Schedule) -> Vec<Box<dyn Device>> {
     let pause = || Box::new(std::thread::sleep);
     match Fault::new(Nothing, schedule.clone(), pause()) {
@@ -177,7 +178,7 @@ fn traced(path: &str, device: Box<dyn Device>) -> Box<dyn Device> {
     ))
 }
 
-/// Verbs of a way that has no commands to trace (`IOC_PR_*`): the verb and its answer are told instead.
+/// Traces operations and their results, for a transport without raw commands to trace (`IOC_PR_*`).
 struct TracedVerbs {
     path: String,
     verbs: Box<dyn Reservations>,
@@ -205,7 +206,7 @@ impl Reservations for TracedVerbs {
     }
 }
 
-/// A device that is never asked anything: schedules are checked against it.
+/// A placeholder device for validating schedules. It never receives a command.
 struct Nothing;
 
 impl Device for Nothing {

@@ -1,22 +1,22 @@
-//! Which registrations are this host's: by nexus, never by the key alone (a key that looks like ours may
-//! belong to a nexus that is dead, or to another node).
+//! Identifies this host's registrations by nexus. A key alone is never enough, because a key that
+//! looks like ours may belong to a dead nexus or to another node.
 
 use scsi::disk::Path;
 use scsi::reservation::{Key, NexusId, PersistentState, Registration};
 use scsi::wire::transport_id::TransportId;
 
-/// Whose a registration is.
+/// The nexus that a registration belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Own {
-    /// This path's, by its index.
+    /// The local path with this index.
     Path(usize),
-    /// Another nexus's.
+    /// Another nexus.
     Other,
-    /// The disk or the path does not tell.
+    /// The disk or the path does not report its nexus.
     Unknown,
 }
 
-/// Whose each registration is, in the disk's order.
+/// Attributes each registration to a nexus, in the disk's order.
 pub(crate) fn of(state: &PersistentState, paths: &[Path]) -> Vec<Own> {
     state
         .registrations
@@ -54,7 +54,7 @@ fn same_nexus(ours: &NexusId, theirs: &NexusId) -> bool {
                 relative_target_port: their_target_port,
             },
         ) => {
-            // Under ALL_TG_PT, and where a path does not know its target port, the initiator decides.
+            // With ALL_TG_PT, or if a path's target port is unknown, compare only the initiators.
             let same_target = match (relative_target_port, their_target_port) {
                 (Some(ours), Some(theirs)) => ours == theirs,
                 (None, _) | (_, None) => true,
@@ -66,7 +66,8 @@ fn same_nexus(ours: &NexusId, theirs: &NexusId) -> bool {
     }
 }
 
-/// The same initiator port? An iSCSI identifier without a session names every session of its initiator.
+/// Returns whether both IDs name the same initiator port. An iSCSI ID without a session matches
+/// every session of its initiator.
 fn same_port(ours: &TransportId, theirs: &TransportId) -> bool {
     match (ours, theirs) {
         (
@@ -83,13 +84,14 @@ fn same_port(ours: &TransportId, theirs: &TransportId) -> bool {
     }
 }
 
-/// A target that keeps one registration for all sessions of an initiator reports an ISID of zero.
+/// Treats a zero ISID as unknown. A target reports zero if it keeps one registration for all
+/// sessions of an initiator.
 fn known_isid(isid: Option<[u8; 6]>) -> Option<[u8; 6]> {
     isid.filter(|isid| *isid != [0; 6])
 }
 
-/// Whether the registration serves several paths, and the path with this nexus is one of them.
-/// ALL_TG_PT spans the target ports, but only for the initiator port that sent it.
+/// Returns whether the registration covers several paths, including the nexus `ours`. ALL_TG_PT
+/// spans the target ports, but only for the initiator port that sent it.
 pub(crate) fn is_shared_with(entry: &Registration, ours: &NexusId) -> bool {
     let spans_sessions = matches!(
         entry.nexus,
@@ -105,8 +107,9 @@ pub(crate) fn is_shared_with(entry: &Registration, ours: &NexusId) -> bool {
         && (entry.nexus.as_ref()).is_some_and(|theirs| same_nexus(ours, theirs))
 }
 
-/// Whether the registration may be of an earlier session of this path. The kernel does not show the
-/// ISID of its iSCSI sessions, so such a path matches every session of its initiator.
+/// Returns whether the registration may belong to an earlier session of this path. The kernel does
+/// not expose the ISID of its iSCSI sessions, so such a path matches every session of its
+/// initiator.
 pub(crate) fn may_be_earlier_session(path: &Path, entry: &Registration) -> bool {
     matches!(
         (
@@ -117,7 +120,7 @@ pub(crate) fn may_be_earlier_session(path: &Path, entry: &Registration) -> bool 
     )
 }
 
-/// The initiator name and the ISID of an iSCSI nexus.
+/// Returns the initiator name and the ISID of an iSCSI nexus.
 pub(crate) fn iscsi_port(nexus: Option<&NexusId>) -> Option<(&str, Option<[u8; 6]>)> {
     match nexus {
         Some(NexusId::Scsi {
@@ -128,7 +131,8 @@ pub(crate) fn iscsi_port(nexus: Option<&NexusId>) -> Option<(&str, Option<[u8; 6
     }
 }
 
-/// The key that this path has registered: `Ok(None)` when it has none, `Err` when that cannot be told.
+/// Returns the key that `path` has registered, `Ok(None)` if it has none, or `Err` if that cannot
+/// be determined.
 pub(crate) fn key_of_path(
     state: &PersistentState,
     own: &[Own],
@@ -146,7 +150,7 @@ pub(crate) fn key_of_path(
     }
 }
 
-/// The disk does not say which nexus registered which key.
+/// The error for a disk that does not report which nexus registered which key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct CannotTell;
 

@@ -7,13 +7,13 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-/// The number of jobs that run at once while the disks answer promptly.
+/// The number of jobs that run at once while the disks respond promptly.
 const WINDOW: usize = 16;
 
-/// If no job ends for this long, the running ones are considered slow and more are started.
+/// If no job finishes for this long, the running ones are considered slow and more are started.
 const SLOW: Duration = Duration::from_millis(100);
 
-/// If no job ends for this long, the results so far are delivered without the missing ones.
+/// If no job finishes for this long, the results so far are delivered without the missing ones.
 const DELIVERY_DELAY: Duration = Duration::from_secs(1);
 
 /// Returns the result of `job` for each item, in the order of the items.
@@ -69,7 +69,8 @@ pub(super) fn stream<T: Sync, R: Send>(
     flush(&mut batch);
 }
 
-/// Each path takes two descriptors, so a few hundred slow disks exceed the usual limit of 1024.
+/// Raises the soft limit on open files. Each path takes two descriptors, so a few hundred slow
+/// disks exceed the usual limit of 1024.
 fn raise_open_file_limit() {
     if let Ok((_, hard)) = getrlimit(Resource::RLIMIT_NOFILE) {
         // If this fails, a disk that cannot be opened reports the reason itself.

@@ -1,8 +1,9 @@
-//! The plan of a dangerous verb, and the consent that it takes.
+//! The plan of a dangerous command, and the confirmation that it requires.
 //!
-//! A dangerous verb reads, and prints what it would send and who would lose what. It goes on only with
-//! `--yes`; with `--if TOKEN` only while the disk is as the plan saw it; on a name that can mean another
-//! disk tomorrow only with `--wwid`. Nothing ever prompts.
+//! A dangerous command first reads the disk, and prints what it would send and what each host would
+//! lose. It proceeds only with `--yes`. With `--if TOKEN`, the disk must also be unchanged since
+//! the plan. A name that may refer to another disk after a reboot also requires `--wwid`. Commands
+//! never prompt.
 
 use super::change::Change;
 use super::condition::Condition;
@@ -15,31 +16,33 @@ use crate::words;
 use serde_json::{Value, json};
 use std::io::{self, Write};
 
-/// What the operator says to a plan.
+/// The options with which the operator confirms a plan.
 #[derive(clap::Args, Clone, Debug)]
 #[command(next_help_heading = "Consent")]
 pub(crate) struct Consent {
-    /// Do it; without this the plan is printed and nothing is changed
+    /// Carry out the plan; without this, it is printed and nothing is changed
     #[arg(long)]
     pub(crate) yes: bool,
-    /// Only if the disk is still as the plan with this token saw it
+    /// Only if the disk has not changed since the plan that printed this token
     #[arg(long = "if", value_name = "TOKEN", requires = "yes")]
     pub(crate) token: Option<String>,
-    /// Only if the disk's WWID begins so; needed with --yes on /dev/sdX and /dev/sgN names
+    /// Only if the disk's WWID starts with PREFIX; needed with --yes on /dev/sdX and /dev/sgN names
     #[arg(long, value_name = "PREFIX")]
     pub(crate) wwid: Option<String>,
-    /// Print the plan and end with 0; sends reads only
+    /// Print the plan and exit with 0; sends only reads
     #[arg(long, conflicts_with = "yes")]
     pub(crate) dry_run: bool,
-    /// What a person vouches for with --yes. It is wanted then also where nothing would be written over.
+    /// The statement that the operator confirms with --yes. If set, --yes is required even if
+    /// nothing would be overwritten.
     #[arg(skip)]
     pub(crate) vouches: Option<String>,
 }
 
-/// What `--yes` means to a verb that writes a log: an empty place needs no consent.
+/// The help for `--yes` in commands that write a log, where an empty destination needs no
+/// confirmation.
 pub(crate) const OVER_CONTENT: &str = "Write over what is there; without this it is listed, and nothing is changed. An empty place needs no --yes";
 
-/// What a dangerous verb would do.
+/// A description of what a dangerous command would do.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     about: About,
@@ -49,16 +52,16 @@ pub(crate) struct Plan {
     losses: Vec<String>,
     refusals: Vec<String>,
     remarks: Vec<String>,
-    /// The next step after a refusal that an option lifts.
+    /// The next step after a refusal that an option can override.
     remedy: Option<String>,
     token: String,
     dry_run: bool,
-    /// It is part of a plan for several disks, which has a token of its own.
+    /// Whether this is part of a multi-disk plan, which has its own token.
     in_group: bool,
 }
 
 impl Plan {
-    /// The plan of this change in this condition.
+    /// Builds the plan for applying `change` to a disk in `condition`.
     pub(crate) fn new(
         session: &Session,
         condition: &Condition,
@@ -94,7 +97,7 @@ impl Plan {
         Self { remedy, ..self }
     }
 
-    /// Marks it as part of a plan for several disks.
+    /// Marks the plan as part of a multi-disk plan.
     pub(crate) fn in_group(self) -> Self {
         Self {
             in_group: true,
@@ -102,7 +105,7 @@ impl Plan {
         }
     }
 
-    /// Marks it as the result of a run that only reads.
+    /// Marks the plan as the result of a dry run.
     pub(crate) fn into_dry_run(self) -> Self {
         Self {
             dry_run: true,
@@ -110,12 +113,12 @@ impl Plan {
         }
     }
 
-    /// The token for `--if`.
+    /// Returns the token for `--if`.
     pub(crate) fn token(&self) -> &str {
         &self.token
     }
 
-    /// The attentions that were drained while the disk was read.
+    /// Returns the attentions that were drained while the disk was read.
     pub(crate) fn attentions(&self) -> &[Met] {
         &self.condition.met
     }
@@ -131,7 +134,7 @@ impl Plan {
         Err(Failure::new(Exit::Unsafe, message, next).with(self))
     }
 
-    /// Fails if a token is given and the disk has changed since the plan that had it.
+    /// Fails if a token is given and the disk has changed since that token's plan.
     pub(crate) fn unchanged_since(self, token: Option<&str>) -> Result<(), Failure> {
         match token {
             Some(token) if token != self.token => Err(Failure::new(
@@ -149,7 +152,8 @@ impl Plan {
 }
 
 impl Consent {
-    /// Goes on (`true`), or prints the plan of a dry run (`false`), or refuses.
+    /// Returns `true` if the change may proceed, or `false` after printing the plan of a dry run.
+    /// Fails if the change is refused.
     pub(crate) fn given(
         &self,
         session: &Session,
@@ -170,7 +174,7 @@ impl Consent {
         }
     }
 
-    /// Returns `None` if the change may be made, and the plan to print for a dry run.
+    /// Returns `None` if the change may proceed, or the plan to print for a dry run.
     pub(crate) fn decide(&self, session: &Session, plan: Plan) -> Result<Option<Plan>, Failure> {
         if let Some(prefix) = &self.wwid {
             check_wwid(session, prefix)?;
@@ -214,7 +218,7 @@ impl Consent {
     }
 }
 
-/// A kernel name that is given out anew at each boot.
+/// Returns whether `name` is a kernel name that is reassigned at each boot.
 pub(crate) fn unstable(name: &str) -> bool {
     name.strip_prefix("/dev/").is_some_and(|node| {
         ["sd", "sg"].iter().any(|kind| {
@@ -224,7 +228,7 @@ pub(crate) fn unstable(name: &str) -> bool {
     })
 }
 
-/// The disk's WWID, if it begins with this prefix.
+/// Returns the disk's WWID, or fails if it does not start with `prefix`.
 fn wwid_with_prefix<'a>(session: &'a Session, prefix: &str) -> Result<&'a String, Failure> {
     let Some(wwid) = &session.disk.identity.wwid else {
         return Err(Failure::new(
@@ -246,7 +250,7 @@ fn wwid_with_prefix<'a>(session: &'a Session, prefix: &str) -> Result<&'a String
     Ok(wwid)
 }
 
-/// The WWID begins so, and no other disk's does.
+/// Checks that this disk's WWID, and no other disk's, starts with `prefix`.
 fn check_wwid(session: &Session, prefix: &str) -> Result<(), Failure> {
     let wwid = wwid_with_prefix(session, prefix)?;
     let others: Vec<String> = list::wwids()
@@ -266,9 +270,11 @@ fn check_wwid(session: &Session, prefix: &str) -> Result<(), Failure> {
     ))
 }
 
-/// Stands for what the plan saw: generation, holder, keys, and the disk itself.
+/// Computes a token of the state that the plan is based on: the generation, the holder, the keys
+/// and the disk's identity.
 ///
-/// The generation alone would not do: RESERVE and RELEASE do not count it (SPC-4 6.15.2).
+/// The generation alone is not enough, because RESERVE and RELEASE do not increment it (SPC-4
+/// 6.15.2).
 fn token(session: &Session, condition: &Condition) -> String {
     let mut text = format!("{:?}", session.disk.identity.wwid);
     let head = match &condition.persistent {
@@ -288,7 +294,8 @@ fn token(session: &Session, condition: &Condition) -> String {
     format!("{head}-{:08x}", fnv1a(text.as_bytes()))
 }
 
-/// FNV-1a, 32 bits: tells states apart that differ by accident; nobody forges a plan against himself.
+/// Computes 32-bit FNV-1a. That suffices to detect accidental changes, and operators have no reason
+/// to forge their own tokens.
 pub(crate) fn fnv1a(bytes: &[u8]) -> u32 {
     bytes.iter().fold(0x811c_9dc5, |hash, byte| {
         (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193)
@@ -359,7 +366,7 @@ mod tests {
     use scsi::disk::{Usage, UsageKind};
     use scsi::reservation::{Key, Verb};
 
-    /// What comes of CLEAR on a disk of this name and with these uses, when the operator says this.
+    /// Evaluates the consent for CLEAR with the given disk name, uses and options.
     fn clear(name: &str, usages: &[Usage], wwid: Option<&str>, yes: bool) -> Result<bool, String> {
         let directory = sessions::directory(&format!("plan{}{yes}", name.replace('/', "-")));
         let mut session = sessions::multipath(&directory, &["a"]);

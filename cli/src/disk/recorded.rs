@@ -1,7 +1,7 @@
-//! What a raw quorum log on the disk records in its superblocks: whose disk it is, and the times in force.
+//! Reads a disk's owner and timings from the superblocks of a raw quorum log.
 //!
-//! Reads a few blocks by the way that everything else of the disk is asked, and writes nothing. A log in a partition or in a
-//! file system on the disk is not looked for: `qctl log show` is told where that is.
+//! Reads a few blocks over the same transport as the other queries, and writes nothing. A log in a
+//! partition or a file system is not detected; pass its location to `qctl log show` instead.
 
 use super::session::Session;
 use crate::log::{times, view};
@@ -13,19 +13,19 @@ use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::path::Path;
 
-/// Is there a log on the disk itself?
+/// The result of probing for a log on the raw disk.
 #[derive(Debug)]
 pub(super) enum Recorded {
-    /// No.
+    /// The disk has no log.
     Nothing,
-    /// Yes.
+    /// The disk has a log with this root.
     Log(Box<Root>),
-    /// That could not be found out, or what is there does not open; why.
+    /// The probe failed or the log could not be opened, for the given reason.
     Unknown(String),
 }
 
 impl Recorded {
-    /// Looks, over the first path. Nothing else reads blocks by this session afterwards.
+    /// Probes over the first path. The session cannot read blocks afterwards.
     pub(super) fn look(session: &mut Session) -> Self {
         let bound = session.bound();
         let first = session.disk.paths.first_mut();
@@ -34,7 +34,8 @@ impl Recorded {
                 Ok(lun) => Self::of(&lun.reader()),
                 Err(error) => Self::Unknown(error.to_string()),
             },
-            // Ways that carry verbs only; the kernel reads these disks' blocks.
+            // This transport supports only reservation operations, so read the blocks through the
+            // kernel.
             None => match FileStorage::open(Path::new(&session.disk.name)) {
                 Ok(storage) => Self::of(&storage),
                 Err(error) => Self::Unknown(error.to_string()),
@@ -43,7 +44,8 @@ impl Recorded {
     }
 
     fn of(storage: &impl Storage) -> Self {
-        // Of a disk that lets nobody read it `peek` would say that every superblock is damaged.
+        // Try a read first, because on an unreadable disk `peek` would report every superblock as
+        // damaged.
         let mut first = Aligned::zeroed(storage.block_bytes() as usize);
         if let Err(error) = storage.read_at(0, &mut first) {
             return Self::Unknown(error.to_string());
@@ -55,7 +57,7 @@ impl Recorded {
         }
     }
 
-    /// For programs.
+    /// Returns the log's details as JSON, or null if no log was found.
     pub(super) fn json(&self) -> Value {
         let Self::Log(root) = self else {
             return Value::Null;
@@ -70,7 +72,7 @@ impl Recorded {
         })
     }
 
-    /// Why it is not known, for programs.
+    /// Returns why the probe failed, if it did.
     pub(super) fn unknown(&self) -> Option<&str> {
         match self {
             Self::Unknown(why) => Some(why),
@@ -78,7 +80,7 @@ impl Recorded {
         }
     }
 
-    /// For people: nothing where there is none.
+    /// Writes the log's details as text, or nothing if there is no log.
     pub(super) fn text(&self, page: &mut dyn Write) -> io::Result<()> {
         let root = match self {
             Self::Nothing => return Ok(()),

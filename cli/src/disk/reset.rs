@@ -1,4 +1,4 @@
-//! `qctl disk reset`: no wider than asked, and no escalation unless asked.
+//! `qctl disk reset`: resets exactly the requested scope, and escalates only on request.
 
 use super::change::{self, Change, Step};
 use super::condition::Condition;
@@ -24,14 +24,14 @@ pub(crate) struct Args {
     disk: DiskArg,
     #[command(flatten)]
     scope: Scope,
-    /// Let the host go on to a wider reset when this one fails
+    /// Let the host escalate to a wider reset if this one fails
     #[arg(long)]
     escalate: bool,
     #[command(flatten)]
     consent: Consent,
 }
 
-/// How far the reset reaches.
+/// The scope of the reset.
 #[derive(clap::Args, Debug)]
 #[group(required = true, multiple = false)]
 struct Scope {
@@ -64,7 +64,7 @@ impl Scope {
 }
 
 impl Args {
-    /// Resets.
+    /// Plans the reset, and performs it if confirmed.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let interrupts = Interrupts::catch(context.output.is_json());
         let mut session = Session::open(&self.disk, context)?;
@@ -77,7 +77,8 @@ impl Args {
         let change = Change {
             name: verb.name(),
             steps: vec![Step { path: 0, verb }],
-            // A reset leaves no state by which it could be told; its attention may have gone to others.
+            // A reset cannot be verified: it leaves no state, and others may have consumed its
+            // attention.
             expectation: Box::new(|_| Ok(())),
             spc2: true,
             remarks: session.disk.remarks.clone(),
@@ -90,7 +91,7 @@ impl Args {
         Ok(Exit::Done)
     }
 
-    /// Who loses what, and what forbids it.
+    /// Returns the losses that the reset would cause, and any reasons to refuse it.
     fn consequences(&self, session: &Session, scope: ResetScope) -> (Vec<String>, Vec<String>) {
         let what = match scope {
             ResetScope::Lun => "this disk",

@@ -1,9 +1,9 @@
-//! A disk that a verb works with: opened by name, read with every attention told, each command bounded.
+//! An open disk for one command, with a timeout on each operation and a record of every attention.
 //!
 //! Invariants:
-//! * paths that do not work stand behind those that do, and are told in the remarks;
-//! * a state is read over the first path that answers, and says over which;
-//! * attentions that a read drained are never dropped: they are in what is returned.
+//! * Failed paths are ordered after working ones, and are reported in the remarks.
+//! * The state is read over the first path that responds.
+//! * Attentions that a read drained are never dropped. They are returned with their path.
 
 use super::opening;
 use super::own::{self, Own};
@@ -17,7 +17,7 @@ use scsi::reservation::{
 };
 use std::time::Duration;
 
-/// The disk of a verb, and how long one command may take.
+/// The disk argument, and the timeout for each command.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct DiskArg {
     /// The disk: /dev/sdX, /dev/sgN, /dev/disk/by-id/..., /dev/mapper/..., /dev/nvmeXnY, or
@@ -28,7 +28,7 @@ pub(crate) struct DiskArg {
     #[arg(long, value_name = "DURATION", default_value = "10s",
           value_parser = crate::args::positive_duration)]
     pub(crate) timeout: Duration,
-    /// How commands travel, where the disk leaves a choice
+    /// The interface used to send commands, if the disk supports several
     #[arg(long, value_name = "WAY")]
     pub(crate) via: Option<Via>,
 }
@@ -44,7 +44,7 @@ impl DiskArg {
     }
 }
 
-/// How commands travel.
+/// An interface for sending commands to a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub(crate) enum Via {
     /// SCSI commands by SG_IO
@@ -65,47 +65,48 @@ impl Via {
     }
 }
 
-/// An attention, and the path that met it.
+/// A unit attention and the path that received it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Met {
     /// The name of the path.
     pub(crate) path: String,
-    /// What it met.
+    /// The attention.
     pub(crate) attention: Attention,
 }
 
 /// An open disk.
 pub(crate) struct Session {
-    /// It.
+    /// The underlying disk.
     pub(crate) disk: Disk,
     bound: Duration,
-    /// How many paths work: the first ones.
+    /// Number of working paths, which come first in the list.
     working: usize,
-    /// Attentions that were met when the paths were tried, until a read tells of them.
+    /// Attentions drained while probing the paths, kept until a read reports them.
     earlier: Vec<Met>,
-    /// Held as long as the disk is open, and given up after it is closed.
+    /// The nexus lock, released only after the disk is closed.
     _turn: Option<Turn>,
-    /// `--trace`: say what is sent before it is sent, for it may never come back.
+    /// Whether `--trace` is set. Commands are logged before they are sent, because they may never
+    /// return.
     trace: bool,
 }
 
 /// The persistent-reservation state, and how it was read.
 #[derive(Clone, Debug)]
 pub(crate) struct Reading {
-    /// What the disk says.
+    /// The state that the disk reported.
     pub(crate) state: PersistentState,
-    /// For each registration, in the disk's order: is it one of this host's paths?
+    /// For each registration, in the disk's order, whether it belongs to a path of this host.
     pub(crate) own: Vec<Own>,
     /// The names of this host's paths, for [`Own::Path`].
     pub(crate) paths: Vec<String>,
     /// The nexus of each of those paths, if it is known.
     nexuses: Vec<Option<NexusId>>,
-    /// Attentions that were drained on the way.
+    /// The attentions that the read drained.
     pub(crate) met: Vec<Met>,
 }
 
 impl Reading {
-    /// Every registration, and whose it is.
+    /// Returns each registration with the nexus that it belongs to.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (&Registration, Own)> {
         self.state
             .registrations
@@ -113,7 +114,7 @@ impl Reading {
             .zip(self.own.iter().copied())
     }
 
-    /// The registrations that count for this path: its own, and those it shares with other paths.
+    /// Returns the registrations that cover `path`: its own, and those it shares with other paths.
     pub(crate) fn covering(&self, path: usize) -> impl Iterator<Item = &Registration> {
         let nexus = self.nexuses[path].as_ref();
         let covering = self.entries().filter(move |(entry, own)| {
@@ -123,22 +124,22 @@ impl Reading {
     }
 }
 
-/// Which disk something is about.
+/// The name and identity of a disk, for reports.
 #[derive(Clone, Debug)]
 pub(crate) struct About {
     /// The name that the user gave.
     pub(crate) name: String,
-    /// What it is.
+    /// The disk's identity.
     pub(crate) identity: Identity,
 }
 
 impl Session {
-    /// Opens the disk, for one verb that nothing comes back to.
+    /// Opens the disk for a single command, with a nexus that no later command needs to reuse.
     pub(crate) fn open(arg: &DiskArg, context: &Context) -> Result<Self, Failure> {
         Self::open_for(Purpose::Verb, None, arg, &context.global)
     }
 
-    /// As [`Self::open`], over iSCSI by another initiator than this host is.
+    /// Like [`Self::open`], but uses a different iSCSI initiator name.
     pub(crate) fn open_as(
         initiator: String,
         arg: &DiskArg,
@@ -151,7 +152,7 @@ impl Session {
         Self::open_for(Purpose::Verb, None, arg, &global)
     }
 
-    /// The disk, as a program names it: as a verb would with no other option.
+    /// Builds a disk argument with default options, for callers that have no command line.
     pub(crate) const fn options_of(disk: String, timeout: Duration) -> DiskArg {
         DiskArg {
             disk,
@@ -160,33 +161,35 @@ impl Session {
         }
     }
 
-    /// Opens the disk for a verb that makes none.
+    /// Opens the disk without creating a missing emulated disk.
     pub(crate) fn open_existing(arg: &DiskArg, context: &Context) -> Result<Self, Failure> {
         opening::refuse_missing(&arg.disk)?;
         Self::open(arg, context)
     }
 
-    /// Opens the disk to look at who is registered: this host is whoever [`Self::open_to_change`] makes of it.
+    /// Opens the disk to inspect its registrations. The nexus that [`Self::open_to_change`] uses is
+    /// treated as this host's.
     pub(crate) fn open_to_look(arg: &DiskArg, context: &Context) -> Result<Self, Failure> {
         opening::refuse_missing(&arg.disk)?;
         Self::open_for(Purpose::Look, None, arg, &context.global)
     }
 
-    /// Opens the disk to change registrations and reservations: always as the same nexus, so that the next verb finds its
-    /// own. Over iSCSI a second session of this nexus would end the first: such verbs take turns.
+    /// Opens the disk to change registrations and reservations. Always uses the same nexus, so that
+    /// later commands find their own registration. Over iSCSI, a second session of this nexus would
+    /// terminate the first, so a lock serialises such commands.
     pub(crate) fn open_to_change(arg: &DiskArg, context: &Context) -> Result<Self, Failure> {
         let turn = turn::take_if_needed(&arg.disk, arg.timeout)?;
         Self::open_for(Purpose::Change, turn, arg, &context.global)
     }
 
-    /// Like [`Self::open_to_look`], for one of many disks: the uses of the disk are not looked up.
+    /// Like [`Self::open_to_inspect`], but does not detect the disk's uses, for listing many disks.
     pub(super) fn open_to_list(arg: &DiskArg, global: &Global) -> Result<Self, Failure> {
         opening::refuse_missing(&arg.disk)?;
         let disk = opening::open_without_usages(&arg.disk, global, &arg.options(Purpose::Look))?;
         Ok(Self::of(disk, Purpose::Look, None, arg, global))
     }
 
-    /// Opens the disk for this purpose. A caller that holds the turn itself passes none.
+    /// Opens the disk for `purpose`. A caller that already holds the nexus lock passes `None`.
     pub(super) fn open_for(
         purpose: Purpose,
         turn: Option<Turn>,
@@ -204,7 +207,8 @@ impl Session {
         arg: &DiskArg,
         global: &Global,
     ) -> Self {
-        // Who looks leaves the attentions of this host's own nexuses alone; over iSCSI a session is nobody else's.
+        // Inspection must not drain the attentions of this host's shared nexuses. An iSCSI session
+        // is private, so probing it is safe.
         let may_try = purpose == Purpose::Change || disk.paths[0].way == Way::Iscsi;
         let mut session = Self {
             working: disk.paths.len(),
@@ -220,8 +224,8 @@ impl Session {
         session
     }
 
-    /// Tries each path, so that none has an attention left that would answer in the place of a change, and puts those
-    /// that do not work behind the others.
+    /// Probes each path, which drains attentions that would make a change fail, and moves failed
+    /// paths to the end.
     fn try_paths(&mut self) {
         let mut failures = Vec::new();
         for path in 0..self.disk.paths.len() {
@@ -258,20 +262,20 @@ impl Session {
         self.disk.paths = working;
     }
 
-    /// The paths that work, by their indices.
+    /// Returns the indices of the working paths.
     pub(crate) fn working(&self) -> std::ops::Range<usize> {
         0..self.working
     }
 
-    /// Whether this host has a path that does not work or could not be opened.
+    /// Returns whether this host has a path that does not work or could not be opened.
     pub(crate) fn lacks_paths(&self) -> bool {
         // A path that could not be opened is only reported as a remark.
         let is_left_out = |remark: &String| remark.starts_with("a path was left out");
         self.working < self.disk.paths.len() || self.disk.remarks.iter().any(is_left_out)
     }
 
-    /// Whether this path may be unregistered although a registration matches it, because that one
-    /// may belong to its session from before a reboot.
+    /// Returns whether `path` may be unregistered despite a matching registration, which could
+    /// belong to its session from before a reboot.
     pub(crate) fn may_be_unregistered(&self, reading: &Reading, path: usize) -> bool {
         let mut entries = reading.covering(path).peekable();
         entries.peek().is_some()
@@ -283,17 +287,17 @@ impl Session {
         self.earlier.splice(0..0, met);
     }
 
-    /// The name that the user gave.
+    /// Returns the disk's name as the user gave it.
     pub(crate) fn name(&self) -> &str {
         &self.disk.name
     }
 
-    /// How long one command may take.
+    /// Returns the timeout for one command.
     pub(crate) fn bound(&self) -> Duration {
         self.bound
     }
 
-    /// Which disk this is.
+    /// Returns the disk's name and identity.
     pub(crate) fn about(&self) -> About {
         About {
             name: self.disk.name.clone(),
@@ -301,7 +305,7 @@ impl Session {
         }
     }
 
-    /// Performs one verb over one path. The attentions are the caller's to report.
+    /// Performs one operation over one path. The caller must report the attentions.
     pub(crate) fn perform(&mut self, path: usize, verb: &Verb) -> Exchange {
         let path = &mut self.disk.paths[path];
         if self.trace {
@@ -310,7 +314,7 @@ impl Session {
         path.reservations.perform(verb, self.bound)
     }
 
-    /// Performs one verb that reads, over the first path that answers.
+    /// Performs a read operation over the first path that responds.
     pub(crate) fn ask(&mut self, verb: &Verb) -> Result<(Reply, Vec<Met>), Failure> {
         let mut met = std::mem::take(&mut self.earlier);
         let mut failure = None;
@@ -326,7 +330,8 @@ impl Session {
                 | Answer::OutcomeUnknown(_)
                 | Answer::NotSent(_)) => {
                     failure = Failure::of_answer(verb, &answer, self.name());
-                    // Another path may answer; a disk that refuses would refuse there too.
+                    // Try the next path only after a path failure. A refusal by the disk would be
+                    // the same there.
                     if !is_of_the_path(&answer) {
                         break;
                     }
@@ -336,7 +341,7 @@ impl Session {
         Err(failure.unwrap_or_else(|| no_paths(self.name())))
     }
 
-    /// Reads who is registered and who holds what.
+    /// Reads the registrations and the reservation.
     pub(crate) fn read(&mut self) -> Result<Reading, Failure> {
         match self.ask(&Verb::ReadState)? {
             (Reply::State(state), met) => {
@@ -362,7 +367,7 @@ impl Session {
         }
     }
 
-    /// Asks the disk what it can do.
+    /// Queries the disk's capabilities.
     pub(crate) fn capabilities(&mut self) -> Result<(Capabilities, Vec<Met>), Failure> {
         match self.ask(&Verb::ReadCapabilities)? {
             (Reply::Capabilities(capabilities), met) => Ok((capabilities, met)),
@@ -372,7 +377,7 @@ impl Session {
         }
     }
 
-    /// Notes the attentions that an exchange brought.
+    /// Appends the attentions from `exchange` to `attentions`.
     pub(crate) fn note(&self, path: usize, exchange: &Exchange, met: &mut Vec<Met>) {
         met.extend(exchange.attentions.iter().map(|&attention| Met {
             path: self.disk.paths[path].name.clone(),
@@ -381,7 +386,8 @@ impl Session {
     }
 }
 
-/// Does the answer speak of the path alone? A port in standby says "not ready, not accessible" (SPC-4 5.15.2.4.4).
+/// Returns whether the response indicates a failure of this path only. A standby port reports "not
+/// ready, not accessible" (SPC-4 5.15.2.4.4).
 fn is_of_the_path(answer: &Answer) -> bool {
     match answer {
         Answer::NotSent(_) | Answer::OutcomeUnknown(_) => true,
@@ -410,7 +416,7 @@ pub(super) mod sessions {
     use super::*;
     use std::path::{Path, PathBuf};
 
-    /// A directory of a test's own.
+    /// Creates an empty directory for one test.
     pub(in crate::disk) fn directory(name: &str) -> PathBuf {
         let path = std::env::temp_dir().join(format!("qctl-{name}-{}", std::process::id()));
         drop(std::fs::remove_dir_all(&path));
@@ -418,7 +424,7 @@ pub(super) mod sessions {
         path
     }
 
-    /// One emulated disk that this host sees through several nexuses.
+    /// Opens one emulated disk through several nexuses.
     pub(in crate::disk) fn multipath(directory: &Path, nexuses: &[&str]) -> Session {
         let mut disks = nexuses.iter().map(|nexus| {
             let name = format!("emu:{}?nexus={nexus}", directory.join("q").display());

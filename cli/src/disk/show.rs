@@ -1,5 +1,5 @@
-//! `qctl disk show`: explains a disk. It is the advice after an unknown outcome, so it prints whatever it
-//! can find out, and fails only afterwards.
+//! `qctl disk show`: describes a disk. Users are sent here after an unknown outcome, so the command
+//! prints everything that it can find out before it reports a failure.
 
 use super::condition::Condition;
 use super::own::Own;
@@ -26,7 +26,7 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// Explains the disk.
+    /// Prints the disk's description.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let mut session = Session::open_to_look(&self.disk, context)?;
         let mut failure = None;
@@ -56,7 +56,7 @@ impl Args {
         };
         let recorded = match &failure {
             None => Recorded::look(&mut session),
-            // Each read of a disk that does not answer would wait for its bound.
+            // Skip the log, because each read of an unresponsive disk would wait for its timeout.
             Some(why) => Recorded::Unknown(why.message.clone()),
         };
         let report = Show::new(&session, capabilities, condition, recorded);
@@ -70,8 +70,8 @@ impl Args {
     }
 }
 
-/// Keeps the first failure that says more than that the disk cannot do something: a disk without
-/// persistent reservations, or under an SPC-2 reservation, is explained and no error.
+/// Keeps the first real failure. A disk without persistent reservations, or under an SPC-2
+/// reservation, is described rather than treated as an error.
 fn keep_first(kept: &mut Option<Failure>, failure: Failure) {
     let explained = matches!(
         failure.exit,
@@ -96,9 +96,9 @@ struct Show {
     capabilities: Option<Capabilities>,
     condition: Condition,
     recorded: Recorded,
-    /// What a PREEMPT of each key that is not this host's would do.
+    /// The effect of preempting each key that does not belong to this host.
     preempts: Vec<(Key, Vec<String>)>,
-    /// PREEMPT AND ABORT; else PREEMPT.
+    /// Whether `preempts` describes PREEMPT AND ABORT rather than PREEMPT.
     abort: bool,
 }
 

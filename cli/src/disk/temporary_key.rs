@@ -1,7 +1,7 @@
-//! Keys that `qctl` registers for the length of one command, and the mark of a power-cycle check.
+//! Keys that `qctl` registers for the duration of one command, and the mark of a power-cycle check.
 //!
-//! Their first half identifies them, so that `disk check --cleanup` can remove those of a command
-//! that was killed.
+//! Their upper 32 bits identify them, so that `disk check --cleanup` can remove the keys of a
+//! command that was killed.
 
 use crate::clock;
 use scsi::reservation::{Key, PersistentState, RegisterOptions, Verb};
@@ -11,28 +11,29 @@ const RUNNING: u32 = 0x5143_4845;
 /// "QCMK": a mark that was left to be found after a power cycle.
 const MARK: u32 = 0x5143_4d4b;
 
-/// A temporary key that is not registered.
+/// Returns a temporary key that is not registered yet.
 pub(super) fn fresh(state: &PersistentState) -> Key {
     make(RUNNING, state)
 }
 
-/// A mark that is not registered.
+/// Returns a mark that is not registered yet.
 pub(super) fn fresh_mark(state: &PersistentState) -> Key {
     make(MARK, state)
 }
 
-/// Whether it is the key of a running command.
+/// Returns whether `key` is the temporary key of a command.
 pub(super) fn is_temporary(key: Key) -> bool {
     key.get() >> 32 == u64::from(RUNNING)
 }
 
-/// Whether it is a mark.
+/// Returns whether `key` is a power-cycle mark.
 pub(super) fn is_mark(key: Key) -> bool {
     key.get() >> 32 == u64::from(MARK)
 }
 
 fn make(kind: u32, state: &PersistentState) -> Key {
-    // Different in every run that matters: the microsecond of the boot clock, then counted on.
+    // Seed from the boot clock's microseconds so that runs differ, and increment until the key is
+    // free.
     let seed = u32::try_from(clock::since_boot().as_micros() & 0xffff_ffff).unwrap_or_default();
     let mut serial = seed.max(1);
     loop {
@@ -44,7 +45,7 @@ fn make(kind: u32, state: &PersistentState) -> Key {
     }
 }
 
-/// REGISTER with no other option than APTPL.
+/// Builds a REGISTER with no option other than APTPL.
 pub(super) fn register(existing: Option<Key>, new: Option<Key>, aptpl: bool) -> Verb {
     Verb::Register {
         existing,

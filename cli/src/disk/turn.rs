@@ -1,9 +1,10 @@
-//! Whose turn it is to be this host's one iSCSI nexus for verbs that change reservations.
+//! Serialises the commands that change reservations through this host's single iSCSI nexus.
 //!
-//! Two sessions with one initiator port name cannot be: the second login ends the first (RFC 7143 6.3.5), in the middle of
-//! its command. So whoever opens a disk as that nexus has a lock on a file of this host meanwhile.
+//! Two sessions cannot share an initiator port name: the second login terminates the first (RFC
+//! 7143 6.3.5), even in the middle of a command. A process therefore holds a local file lock while
+//! it has a disk open as that nexus.
 //!
-//! Invariant: a turn is over when its process is, however it ends.
+//! Invariant: the lock is released when its process exits, for any reason.
 
 use crate::exit::{Exit, Failure};
 use quorum::host::confined_runtime_dir;
@@ -16,21 +17,22 @@ const SCHEME: &str = "iscsi://";
 const FILE: &str = "iscsi-verbs";
 const BETWEEN: Duration = Duration::from_millis(20);
 
-/// Over when it is dropped.
+/// The held lock, released on drop.
 #[derive(Debug)]
 pub(super) struct Turn {
     _locked: File,
 }
 
-/// Whether changing this disk needs a turn.
+/// Returns whether changing this disk requires the lock.
 pub(super) fn is_needed(disk: &str) -> bool {
     disk.starts_with(SCHEME)
 }
 
-/// Waits for a turn, if this disk needs one.
+/// Acquires the lock if this disk requires it.
 ///
 /// # Errors
-/// When others are at it for longer than `patience`, or the file cannot be had.
+/// Fails if other processes hold the lock for longer than `timeout`, or the lock file cannot be
+/// used.
 pub(super) fn take_if_needed(disk: &str, patience: Duration) -> Result<Option<Turn>, Failure> {
     if !is_needed(disk) {
         return Ok(None);

@@ -1,4 +1,4 @@
-//! A disk and its reservation state as JSON and as text: the same words in every verb.
+//! Formats a disk and its reservation state as JSON and as text, consistently for all subcommands.
 
 use super::own::Own;
 use super::session::{About, Met, Reading};
@@ -9,7 +9,7 @@ use scsi::reservation::{NexusId, Registration, Reservation};
 use serde_json::{Value, json};
 use std::io::{self, Write};
 
-/// Which disk a document is about.
+/// Returns the disk's name and identity as JSON.
 pub(crate) fn about_json(about: &About) -> Value {
     let identity = &about.identity;
     json!({
@@ -27,7 +27,7 @@ pub(crate) fn about_json(about: &About) -> Value {
     })
 }
 
-/// Which disk, on a page.
+/// Writes the disk's name and identity as a heading.
 pub(crate) fn about_text(page: &mut dyn Write, about: &About) -> io::Result<()> {
     writeln!(
         page,
@@ -37,7 +37,7 @@ pub(crate) fn about_text(page: &mut dyn Write, about: &About) -> io::Result<()> 
     )
 }
 
-/// One line that tells this disk from its neighbour.
+/// Formats the vendor, model, serial number and WWID, which distinguish a disk from others.
 pub(crate) fn identity_line(identity: &Identity) -> String {
     let text = |part: &Option<String>| part.clone().unwrap_or_else(|| "?".to_owned());
     format!(
@@ -49,7 +49,7 @@ pub(crate) fn identity_line(identity: &Identity) -> String {
     )
 }
 
-/// Sizes as disks are sold and as they are counted.
+/// Formats the disk's size, both with a unit and in blocks.
 pub(crate) fn size_words(identity: &Identity) -> String {
     let (Some(bytes), Some(count), Some(block)) = (
         identity.size_bytes(),
@@ -61,7 +61,7 @@ pub(crate) fn size_words(identity: &Identity) -> String {
     format!("{} ({count} blocks of {block} bytes)", bytes_words(bytes))
 }
 
-/// A number of bytes with a binary unit, one decimal.
+/// Formats a byte count with a binary unit and one decimal.
 pub(crate) fn bytes_words(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     if bytes < 1024 {
@@ -77,7 +77,7 @@ pub(crate) fn bytes_words(bytes: u64) -> String {
     format!("{}.{} {}", tenths / 10, tenths % 10, UNITS[unit])
 }
 
-/// The state, in full.
+/// Returns the complete reservation state as JSON.
 pub(crate) fn state_json(reading: &Reading) -> Value {
     let registrations: Vec<Value> = reading
         .state
@@ -93,7 +93,7 @@ pub(crate) fn state_json(reading: &Reading) -> Value {
     })
 }
 
-/// A reservation; the key is null where every registrant holds.
+/// Returns a reservation as JSON. The key is null if every registrant is a holder.
 pub(crate) fn reservation_json(reservation: &Reservation) -> Value {
     json!({
         "key": reservation.key.map(|key| key.to_string()),
@@ -115,7 +115,7 @@ fn registration_json(reading: &Reading, entry: &Registration, own: Own) -> Value
     value
 }
 
-/// A registration, without whose it is.
+/// Returns a registration as JSON, without attributing it to a local path.
 pub(crate) fn entry_json(entry: &Registration) -> Value {
     json!({
         "key": entry.key.to_string(),
@@ -126,7 +126,6 @@ pub(crate) fn entry_json(entry: &Registration) -> Value {
     })
 }
 
-/// Attentions that were met.
 pub(crate) fn met_json(met: &[Met]) -> Value {
     met.iter()
         .map(|met| {
@@ -140,7 +139,7 @@ pub(crate) fn met_json(met: &[Met]) -> Value {
         .collect()
 }
 
-/// What on this host uses the disk.
+/// Returns this host's uses of the disk as JSON.
 pub(crate) fn usages_json(usages: &[Usage]) -> Value {
     usages
         .iter()
@@ -156,7 +155,7 @@ pub(crate) fn usages_json(usages: &[Usage]) -> Value {
         .collect()
 }
 
-/// The state as a person reads it.
+/// Writes the reservation state as text.
 pub(crate) fn state_text(page: &mut dyn Write, reading: &Reading) -> io::Result<()> {
     let state = &reading.state;
     writeln!(page, "generation  {}", state.generation)?;
@@ -179,7 +178,7 @@ pub(crate) fn state_text(page: &mut dyn Write, reading: &Reading) -> io::Result<
     Ok(())
 }
 
-/// One registration on a line.
+/// Describes a registration in one line.
 fn entry_words(entry: &Registration, own: Own, reading: &Reading) -> String {
     let nexus = nexus_words(entry);
     let whose = match own {
@@ -203,7 +202,7 @@ fn entry_words(entry: &Registration, own: Own, reading: &Reading) -> String {
     )
 }
 
-/// The nexus of a registration.
+/// Describes the nexus of a registration.
 pub(crate) fn nexus_words(entry: &Registration) -> String {
     entry
         .nexus
@@ -211,7 +210,6 @@ pub(crate) fn nexus_words(entry: &Registration) -> String {
         .map_or_else(|| "nexus not told".to_owned(), NexusId::to_string)
 }
 
-/// A reservation in words.
 pub(crate) fn reservation_words(reservation: Option<&Reservation>) -> String {
     match reservation {
         None => "none".to_owned(),
@@ -225,7 +223,7 @@ pub(crate) fn reservation_words(reservation: Option<&Reservation>) -> String {
     }
 }
 
-/// Attentions on a page, where there are any.
+/// Writes one line for each attention.
 pub(crate) fn met_text(page: &mut dyn Write, met: &[Met]) -> io::Result<()> {
     for Met { path, attention } in met {
         writeln!(
@@ -239,7 +237,7 @@ pub(crate) fn met_text(page: &mut dyn Write, met: &[Met]) -> io::Result<()> {
     Ok(())
 }
 
-/// `1 nexus`, `2 nexuses`.
+/// Formats a count with the matching noun: `1 nexus`, `2 nexuses`.
 pub(crate) fn count(number: usize, one: &str, many: &str) -> String {
     format!("{number} {}", if number == 1 { one } else { many })
 }

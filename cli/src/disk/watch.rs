@@ -1,7 +1,8 @@
-//! `qctl disk watch`: what changes on a disk, as typed events.
+//! `qctl disk watch`: reports changes on a disk as typed events.
 //!
-//! State is read at each interval; an attention only says earlier what the state shows anyway, for others
-//! on the nexus may have eaten it. A path that fails is an event, not the end.
+//! The state is read at each interval. An attention is only an early hint of what the state will
+//! show, because other users of the nexus may consume it. A path failure is reported as an event
+//! and does not stop the watch.
 
 use super::diff::{self, Difference};
 use super::session::{DiskArg, Met, Reading, Session};
@@ -31,26 +32,26 @@ Examples:
 pub(crate) struct Args {
     #[command(flatten)]
     disk: DiskArg,
-    /// From one reading to the next
+    /// Interval between reads
     #[arg(long, value_name = "DURATION", default_value = "1s",
           value_parser = crate::args::positive_duration)]
     interval: Duration,
-    /// End after so many events
+    /// Exit after this many events
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
-    /// End after this time
+    /// Exit after this time
     #[arg(long = "for", value_name = "DURATION", value_parser = crate::args::duration)]
     span: Option<Duration>,
 }
 
-/// What happened.
+/// The kind of an event, with its details.
 #[derive(Clone, Debug)]
 enum Happening {
     /// The state at the start.
     Found(Reading),
     /// The state changed.
     Changed(Difference),
-    /// An attention; of a reset, or another.
+    /// A unit attention, caused by a reset or anything else.
     Met(Met),
     /// A path, or all of them, became unusable or usable.
     Path {
@@ -98,7 +99,7 @@ impl Args {
     }
 }
 
-/// What is known, and what has not been told yet.
+/// The last known state, and the events not yet printed.
 struct Watch {
     last: Reading,
     usable: Vec<bool>,
@@ -106,7 +107,7 @@ struct Watch {
 }
 
 impl Watch {
-    /// The first reading; a disk that cannot be read at the start is an error.
+    /// Reads the initial state. Fails if the disk cannot be read.
     fn start(session: &mut Session) -> Result<Self, Failure> {
         let reading = session.read()?;
         let mut news = vec![Happening::Found(reading.clone())];
@@ -135,7 +136,7 @@ impl Watch {
                 });
             }
         }
-        // A state that cannot be read now is told by its path, and compared when it can be read again.
+        // A failed read shows up as a path event. The state is compared once it is readable again.
         let Ok(reading) = session.read() else { return };
         self.news
             .extend(reading.met.iter().cloned().map(Happening::Met));

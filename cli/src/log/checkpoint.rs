@@ -1,4 +1,4 @@
-//! `qctl log checkpoint`: the checkpoints and objects of a log, and the bytes of one.
+//! `qctl log checkpoint`: lists a log's checkpoints and objects, or extracts one.
 
 use super::place::{self, Place};
 use super::{failure, view};
@@ -33,10 +33,10 @@ pub(crate) struct Args {
     /// The file or block device
     #[arg(value_name = "LOG")]
     path: PathBuf,
-    /// Write its bytes to this file, which must not be there yet; - is stdout
+    /// Extract the newest checkpoint to this file, which must not exist yet; - is stdout
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Of this object, and not of the newest checkpoint
+    /// Extract this object instead of the newest checkpoint
     #[arg(
         long,
         value_name = "NAME",
@@ -44,13 +44,13 @@ pub(crate) struct Args {
         conflicts_with = "previous"
     )]
     object: Option<String>,
-    /// Of the checkpoint before the newest
+    /// Extract the second-newest checkpoint
     #[arg(long, requires = "out")]
     previous: bool,
 }
 
 impl Args {
-    /// Lists them, or takes one out.
+    /// Lists the checkpoints and objects, or extracts one.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let (place, storage) = place::open(&self.path, context)?;
         if let Some(out) = &self.out {

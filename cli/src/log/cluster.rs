@@ -1,4 +1,4 @@
-//! The log of a cluster on its quorum disk: made like any other, with the same guards.
+//! Creates a cluster's log on its quorum disk, with the same guards as for any other log.
 
 use super::destination::{Destination, Wish};
 use super::failure;
@@ -12,16 +12,17 @@ use quorum_core::ids::ClusterId;
 use quorum_core::times::Times;
 use std::path::Path;
 
-/// What becomes of the room behind the log.
+/// What to do with the disk space after the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Rest {
-    /// Nothing is left of what was there.
+    /// Erase the previous content.
     IsEmptied,
-    /// It may have files of groups.
+    /// Keep the content, which may include files of groups.
     Stays,
 }
 
-/// Makes the log at the beginning of the disk, and a partition of what is behind it. None when it was a dry run.
+/// Creates the log at the start of the disk, and a partition for the remaining space. Returns
+/// `None` after a dry run.
 pub(crate) fn make_log(
     verb: &'static str,
     disk: &str,

@@ -1,4 +1,5 @@
-//! `qctl log create`: a log in a new file or on a device, written through once, so that no later write lacks room.
+//! `qctl log create`: creates a log in a new file or on a device. Every block is written once, so
+//! that no later write runs out of space.
 
 use super::destination::{Destination, Plan, Wish};
 use super::failure;
@@ -21,7 +22,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// A cluster's name has so many bytes at most.
+/// Maximum length of a cluster's name, in bytes.
 const NAME_MAX: usize = 64;
 
 /// `qctl log create`.
@@ -44,22 +45,22 @@ Examples:
       --cluster alpha
   qctl log create old.log --dry-run")]
 pub(crate) struct Args {
-    /// The file to make, a block device, or a unit: iscsi://..., emu:FILE?nexus=NAME
+    /// The file to create, a block device, or a unit: iscsi://..., emu:FILE?nexus=NAME
     #[arg(value_name = "PLACE")]
     path: PathBuf,
     #[command(flatten)]
     wish: Wish,
-    /// The cluster that it belongs to, at most 64 bytes; with "" it is anybody's
+    /// The name of the log's cluster, at most 64 bytes; "" allows any cluster
     #[arg(long, value_name = "NAME", default_value = crate::arbitrate::CLUSTER, value_parser = name)]
     cluster: String,
-    /// The times that its cluster goes by, as in `qctl arbitrate`: an arbiter with other times refuses the log, and
-    /// `qctl log show` tells them. Without this it is for any
+    /// The cluster's timing profile, as in `qctl arbitrate`. An arbiter with different timings
+    /// refuses the log, and `qctl log show` prints them. By default, any timings are allowed
     #[arg(long, value_name = "NAME")]
     profile: Option<ProfileArg>,
-    /// In place of a profile
+    /// Derive the timings from this takeover time instead of a profile
     #[arg(long, value_name = "DURATION", conflicts_with = "profile", value_parser = crate::args::positive_duration)]
     takeover: Option<Duration>,
-    /// The protocol that they are for: pr or scsi2
+    /// The protocol that the timings are for: pr or scsi2
     #[arg(long, default_value = "pr", value_parser = crate::named::mode())]
     mode: Mode,
     #[command(flatten)]
@@ -74,10 +75,10 @@ fn name(text: &str) -> Result<String, String> {
 }
 
 impl Args {
-    /// Makes it.
+    /// Creates the log.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let signals = Undoing::catch(context.output.is_json());
-        // What cannot be is refused before anything is made.
+        // Reject impossible timings before anything is created.
         let times = self.times()?.map_or_else(Vec::new, Times::to_bytes);
         let prepared =
             Destination::prepare("create", &self.path, &self.wish, &self.consent, context)?;
@@ -127,7 +128,7 @@ impl Args {
     }
 }
 
-/// The audit event of a log that was made at a place.
+/// Logs and returns the audit event for a newly created log.
 pub(super) fn event(plan: &Plan, verb: &str, after: Value) -> audit::Event {
     let about = About {
         name: plan.place.path.display().to_string(),
@@ -140,7 +141,7 @@ pub(super) fn event(plan: &Plan, verb: &str, after: Value) -> audit::Event {
     audit::Event::now(&about, verb, "done", before, after).logged_to(Path::new(audit::SYSTEM_LOG))
 }
 
-/// What was made.
+/// The report for a newly created log.
 struct Created {
     plan: Plan,
     cluster: String,

@@ -1,9 +1,11 @@
-//! A place that is about to be written over: what is there, who uses it, and the consent that it takes.
+//! A destination that is about to be overwritten: its content, its users, and the confirmation that
+//! it requires.
 //!
 //! Invariants:
-//! * what is in use on this host is never written over, whatever is said;
-//! * what is recognised, and what is not recognised but not empty either, is written over only with `--yes`;
-//! * a device is claimed from the check to the end, so that nobody mounts it in between.
+//! * A destination that is in use on this host is never overwritten, regardless of the options.
+//! * Any content, recognised or not, is overwritten only with `--yes`.
+//! * A device stays exclusively claimed from the check onwards, so that it cannot be mounted in
+//!   between.
 
 use super::failure;
 use super::place::{self, Place};
@@ -28,7 +30,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// File systems that write elsewhere when they overwrite, and one that forgets (statfs(2)).
+/// The statfs(2) magic numbers of copy-on-write file systems, followed by that of volatile tmpfs.
 const COPY_ON_WRITE: [(i64, &str); 4] = [
     (0x9123_683e, "btrfs"),
     (0x2fc1_2fc1, "zfs"),
@@ -37,25 +39,26 @@ const COPY_ON_WRITE: [(i64, &str); 4] = [
 ];
 const TMPFS: i64 = 0x0102_1994;
 
-/// How often the lock of a device is asked for: 5 s in all, longer than any look at it takes.
+/// Number of attempts to lock a device. They take 5 s in total, longer than any probe of it.
 const LOCK_TRIES: u32 = 50;
 const BETWEEN_TRIES: Duration = Duration::from_millis(100);
 
-/// How large, and for whom.
+/// The requested size and layout of a log.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct Wish {
-    /// The size of the log, with its unit (64MiB, 1GiB); without it a device or a file that is there is used whole
+    /// The size of the log, with its unit (64MiB, 1GiB); by default, the whole of an existing
+    /// device or file
     #[arg(long, value_name = "SIZE", value_parser = crate::args::size)]
     pub(super) size: Option<u64>,
-    /// Segments of the ring, 4 to 16
+    /// Number of segments in the ring, 4 to 16
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(4..=16))]
     pub(super) segments: Option<u32>,
-    /// Bytes of a segment, with their unit
+    /// The size of a segment, with its unit
     #[arg(long, value_name = "SIZE", value_parser = crate::args::size)]
     pub(super) segment_size: Option<u64>,
 }
 
-/// What would be written over.
+/// A description of what would be overwritten.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     verb: &'static str,
@@ -63,7 +66,7 @@ pub(super) struct Plan {
     exists: bool,
     device: Option<BlockDevice>,
     pub(super) format: Format,
-    /// What is there.
+    /// The existing content.
     found: Vec<String>,
     refusals: Vec<String>,
     pub(super) remarks: Vec<String>,
@@ -71,17 +74,18 @@ pub(super) struct Plan {
     dry_run: bool,
 }
 
-/// A place that may be written.
+/// A destination that has been approved for writing.
 pub(super) struct Destination {
     pub(super) plan: Plan,
-    /// A device's claim; nobody else can mount it while this is open.
+    /// The exclusively opened device, which cannot be mounted while this file is open.
     claim: Option<File>,
-    /// It, where it is reached past the kernel.
+    /// The disk, if it is opened in user space.
     unit: Option<Lun>,
 }
 
 impl Destination {
-    /// Looks at the place, asks for consent; `None` when it was a dry run.
+    /// Inspects the destination and checks the operator's confirmation. Returns `None` after a dry
+    /// run.
     pub(super) fn prepare(
         verb: &'static str,
         path: &Path,
@@ -99,7 +103,7 @@ impl Destination {
         Ok(given(plan, consent, context)?.map(|plan| Self { plan, claim, unit }))
     }
 
-    /// Opens the place for writing, made if it is not there.
+    /// Opens the destination for writing, creating it if necessary.
     pub(super) fn open(&self) -> Result<Arc<dyn Storage>, Failure> {
         if let Some(lun) = &self.unit {
             return Ok(Arc::new(lun.unfenced()));
@@ -121,15 +125,16 @@ impl Destination {
         }
     }
 
-    /// A file that was made for this, and is no log, is removed again.
+    /// Removes the file after a failure, if this command created it.
     pub(super) fn abandon(&self) {
         if !self.plan.exists {
-            // It may not even have been made.
+            // The file may not have been created yet.
             drop(std::fs::remove_file(&self.plan.place.path));
         }
     }
 
-    /// For a signal that comes while a log is being made: takes away what was made, and says what is left.
+    /// Returns the cleanup for a signal during creation. It removes a new file and describes what
+    /// remains.
     pub(super) fn undoing(&self) -> impl FnOnce() -> String + Send + 'static {
         let (path, exists) = (self.plan.place.path.clone(), self.plan.exists);
         move || {
@@ -242,7 +247,7 @@ fn look(verb: &'static str, path: &Path, wish: &Wish) -> Result<(Plan, Option<Fi
     Ok((plan, claim))
 }
 
-/// Looks at a unit that is reached past the kernel. Who is registered on it may own it.
+/// Inspects a disk that is opened in user space. Any registrant may be its owner.
 fn look_at_unit(
     verb: &'static str,
     path: &Path,
@@ -290,7 +295,7 @@ fn token(there: u64, probe: u32, path: &Path, found: &[String]) -> String {
     format!("l{there}-{sum:08x}")
 }
 
-/// Who uses it.
+/// Describes each use of the destination on this host.
 fn uses(path: &Path, is_device: bool, device: Option<&BlockDevice>) -> Vec<String> {
     let roots = Roots::default();
     if is_device {
@@ -306,8 +311,9 @@ fn uses(path: &Path, is_device: bool, device: Option<&BlockDevice>) -> Vec<Strin
         .collect()
 }
 
-/// Opens a device so that nobody else may claim it, a file system least of all. Its lock keeps udev from looking while it is
-/// written over; udev has it itself while it looks.
+/// Opens a device exclusively, so that nothing else, such as a file system, can claim it. Also
+/// locks the device to keep udev from probing it during the overwrite. udev holds the same lock
+/// while it probes.
 fn claimed(path: &Path) -> io::Result<File> {
     let device = OpenOptions::new()
         .read(true)
@@ -324,7 +330,7 @@ fn claimed(path: &Path) -> io::Result<File> {
     Err(io::ErrorKind::WouldBlock.into())
 }
 
-/// How long it is, what is recognised, and a sum of what was looked at.
+/// Returns the size, the recognised content, and a checksum of the inspected bytes.
 fn contents(path: &Path, is_device: bool) -> io::Result<(u64, Vec<String>, u32)> {
     let mut file = File::open(path)?;
     let there = file.seek(SeekFrom::End(0))?;
@@ -347,7 +353,7 @@ fn contents(path: &Path, is_device: bool) -> io::Result<(u64, Vec<String>, u32)>
     Ok((there, found, plan::fnv1a(&head) ^ plan::fnv1a(&tail)))
 }
 
-/// What the beginning and the end of a place of so many bytes say is on it.
+/// Identifies the content from the first and last bytes of a destination of `existing_bytes` bytes.
 fn recognised(head: &[u8], tail: &[u8], there: u64, log: Option<String>) -> Vec<String> {
     let mut found: Vec<String> = content::found(head, tail, there)
         .into_iter()
@@ -360,7 +366,7 @@ fn recognised(head: &[u8], tail: &[u8], there: u64, log: Option<String>) -> Vec<
     found
 }
 
-/// A log, in the words of whoever is about to lose it.
+/// Describes an existing log for the operator who is about to overwrite it.
 fn log_in(disk: Arc<dyn Storage>) -> Option<String> {
     let (storage, _) = place::log_on(disk);
     let log = qlog::inspect::inspect(&storage, &mut |_, _| {}).log?;
@@ -394,7 +400,7 @@ fn size(path: &Path, is_device: bool, there: u64, wish: &Wish) -> Result<u64, Fa
     }
 }
 
-/// What the device writes as a whole; a file's is 4096.
+/// Returns the device's block size, or 4096 for a file.
 fn device_block(path: &Path, is_device: bool) -> u32 {
     let storage = is_device.then(|| FileStorage::open(path)).transpose();
     storage
@@ -419,7 +425,7 @@ fn format(path: &Path, bytes: u64, block: u32, wish: &Wish) -> Result<Format, Fa
     format.with_ring(segments, segment_bytes).map_err(refused)
 }
 
-/// The file system that a file is on, or will be.
+/// Returns the file system that contains, or will contain, `path`.
 fn file_system(path: &Path) -> Option<Statfs> {
     let folder: PathBuf = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),
@@ -429,9 +435,10 @@ fn file_system(path: &Path) -> Option<Statfs> {
     statfs::statfs(at).ok()
 }
 
-/// A log takes all its room at once: what does not fit is refused before the first block of it is written.
+/// Rejects a log that does not fit, before any block is written. A log allocates all its space at
+/// once.
 fn refuse_full(path: &Path, more: u64) -> Result<(), Failure> {
-    // A file system that does not tell says so when it is full.
+    // If the free space is unknown, a write fails later when the file system is full.
     let free = file_system(path).and_then(|about| {
         let block = u64::try_from(about.block_size()).ok()?;
         about.blocks_available().checked_mul(block)
@@ -471,7 +478,7 @@ fn remarks(path: &Path) -> Vec<String> {
     remarks
 }
 
-/// Goes on, or prints the plan of a dry run (`None`), or refuses.
+/// Returns the plan if it may proceed, or `None` after printing a dry run. Fails if it is refused.
 fn given(plan: Plan, consent: &Consent, context: &mut Context) -> Result<Option<Plan>, Failure> {
     if let Some(prefix) = &consent.wwid {
         check_wwid(&plan, prefix)?;
@@ -564,7 +571,7 @@ fn check_wwid(plan: &Plan, prefix: &str) -> Result<(), Failure> {
 }
 
 impl Plan {
-    /// The device's own description, where there is one.
+    /// Returns the block device's identity as JSON, or null if there is none.
     pub(super) fn device_json(&self) -> Value {
         self.device.as_ref().map_or(Value::Null, |device| {
             json!({

@@ -1,4 +1,4 @@
-//! `qctl log dump`: what a log holds, record by record.
+//! `qctl log dump`: prints a log's contents, record by record.
 
 use super::place;
 use super::{failure, view};
@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-/// Bytes of a record that are shown unless all are asked for.
+/// Number of bytes shown per record without `--data`.
 const SHOWN: usize = 48;
-/// Bytes of a line of a hexadecimal dump.
+/// Number of bytes per line of a hexadecimal dump.
 const LINE: usize = 16;
 
 /// `qctl log dump`.
@@ -44,13 +44,13 @@ pub(crate) struct Args {
     /// The last record
     #[arg(long, value_name = "LSN", default_value_t = u64::MAX - 1, hide_default_value = true)]
     to: u64,
-    /// All bytes of each record, in hexadecimal
+    /// Print all bytes of each record, in hexadecimal
     #[arg(long)]
     data: bool,
 }
 
 impl Args {
-    /// Dumps it.
+    /// Dumps the log.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         if self.from > self.to {
             return Err(Failure::usage(
@@ -102,7 +102,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// What can be read of it, the rest as dots.
+/// Renders bytes as ASCII, with a dot for each unprintable byte.
 fn readable(bytes: &[u8]) -> String {
     let shown = |byte: &u8| match byte {
         b' '..=b'~' => char::from(*byte),

@@ -1,4 +1,4 @@
-//! What can go wrong with a log, as a message, a next step and an exit code.
+//! Maps log errors to a message, a next step and an exit code.
 
 use crate::exit::{Exit, Failure, Outcome};
 use crate::words::quoted;
@@ -6,11 +6,11 @@ use qlog::{CreateError, OpenError, SalvageError};
 use std::io;
 use std::path::Path;
 
-/// The next step after a read that says nothing about the log.
+/// The next step after an inconclusive read.
 pub(crate) const READ_AGAIN: &str =
     "nothing was changed; check the disk's load, path and reservation, then repeat the command";
 
-/// A file or a device that cannot be opened, read or written.
+/// Converts an error from opening, reading or writing a file or device.
 pub(super) fn of_io(path: &Path, what: &str, error: &io::Error) -> Failure {
     let message = format!("{}: cannot {what}: {error}", path.display());
     let (exit, next) = of_kind(error);
@@ -56,7 +56,7 @@ fn of_kind(error: &io::Error) -> (Exit, &'static str) {
     }
 }
 
-/// Why a region does not open.
+/// Converts an error from opening a log.
 pub(super) fn of_open(path: &Path, error: &OpenError) -> Failure {
     let name = path.display();
     let (exit, next) = match error {
@@ -91,12 +91,12 @@ pub(super) fn of_open(path: &Path, error: &OpenError) -> Failure {
     Failure::new(exit, format!("{name}: {error}"), next)
 }
 
-/// After this error an inspection has no part to describe.
+/// Returns whether `error` leaves an inspection with no parts to describe.
 pub(super) fn leaves_nothing_to_show(error: &OpenError) -> bool {
     error.is_inconclusive() || matches!(error, OpenError::NotALog | OpenError::NewerFormat { .. })
 }
 
-/// Why no log was made.
+/// Converts an error from creating a log.
 pub(super) fn of_create(path: &Path, error: &CreateError) -> Failure {
     let name = path.display();
     match error {
@@ -111,7 +111,7 @@ pub(super) fn of_create(path: &Path, error: &CreateError) -> Failure {
     }
 }
 
-/// Why nothing was copied, or not all that is good.
+/// Converts an error after which a salvage copied none, or only some, of the intact data.
 pub(super) fn of_salvage(from: &Path, to: &Path, error: &SalvageError) -> Failure {
     match error {
         SalvageError::Source(error) => of_open(from, error),

@@ -1,18 +1,19 @@
-//! `qctl log`: the recovery log and checkpoint store of a quorum disk, in a file or on a block device.
+//! `qctl log`: the recovery log and checkpoint store of a quorum disk, in a file or on a block
+//! device.
 //!
-//! | file | what it is |
+//! | file | contents |
 //! |---|---|
-//! | [`place`] | a log that is read: opened without disturbing anybody |
-//! | [`unit`](mod@unit) | a log on a unit that is reached past the kernel (`iscsi://…`, `emu:…`) |
-//! | [`destination`] | a place that is about to be written over: what is there, who uses it, and the consent |
-//! | [`failure`] | what can go wrong with a log, as a message, a next step and an exit code |
-//! | [`view`] | an inspection in JSON and in words |
-//! | [`times`] | the times in force |
-//! | [`progress`] | a bar for whoever watches |
-//! | the rest | one file for each verb |
+//! | [`location`] | opens a log for reading without disturbing its owner |
+//! | [`unit`](mod@unit) | a log on a disk opened in user space (`iscsi://…`, `emu:…`) |
+//! | [`destination`] | checks and confirmation before a destination is overwritten |
+//! | [`failure`] | maps log errors to a message, a next step and an exit code |
+//! | [`view`] | formats an inspection as JSON and as text |
+//! | [`times`] | the timings recorded in the log |
+//! | [`progress`] | the progress bar |
+//! | the rest | one file for each subcommand |
 //!
-//! Only `create` and `salvage` write, each to a place of its own; nothing here claims an epoch on a log that somebody
-//! may own.
+//! Only `create` and `salvage` write, each to its own destination. No command here claims an epoch
+//! on a log that may have an owner.
 
 mod checkpoint;
 pub(crate) mod cluster;
@@ -59,22 +60,22 @@ pub(crate) struct Args {
 
 #[derive(clap::Subcommand, Debug)]
 enum Verb {
-    /// Make a log, in a new file or on a device
+    /// Create a log, in a new file or on a device
     Create(create::Args),
-    /// Explain a log: layout, owner, epoch, records, the health of every copy
+    /// Show a log's layout, owner, epoch and records, and the health of every copy
     Show(show::Args),
-    /// Print what a log holds, record by record
+    /// Print a log's contents, record by record
     Dump(dump::Args),
-    /// Walk through everything, and give a verdict for each part
+    /// Read the whole log, and give a verdict for each part
     Verify(verify::Args),
-    /// List the checkpoints and objects of a log, or take the bytes of one out
+    /// List the checkpoints and objects of a log, or extract one
     Checkpoint(checkpoint::Args),
-    /// Copy what is good of a damaged log to a new one
+    /// Copy the intact parts of a damaged log to a new one
     Salvage(salvage::Args),
 }
 
 impl Args {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.verb {
             Verb::Create(args) => args.run(context),

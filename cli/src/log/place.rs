@@ -1,4 +1,4 @@
-//! A log that is read: opened without disturbing anybody.
+//! Locates a log and opens it for reading, without disturbing its owner.
 
 use super::{failure, unit};
 use crate::Context;
@@ -14,18 +14,18 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Read at once while looking whether everything can be read.
+/// Number of bytes per read in the readability scan.
 const STEP: usize = 1 << 20;
 
-/// Where a log is.
+/// The location of a log.
 #[derive(Clone, Debug)]
 pub(super) struct Place {
     pub(super) path: PathBuf,
     pub(super) is_device: bool,
-    /// Reached past the kernel.
+    /// Whether the disk is opened in user space.
     pub(super) is_unit: bool,
     pub(super) bytes: u64,
-    /// The bytes of the disk before the log's, where it has a partition of the disk.
+    /// The log's byte offset on the disk, if it is in a partition.
     pub(super) before: u64,
 }
 
@@ -68,7 +68,7 @@ impl Place {
     }
 }
 
-/// A part of a disk, read only.
+/// A read-only view of part of a disk.
 struct Part {
     disk: Arc<dyn Storage>,
     range: Range<u64>,
@@ -100,8 +100,8 @@ impl Storage for Part {
     }
 }
 
-/// Opens a log to read it, past the page cache: another node may have written since. On a cluster's quorum disk it is the
-/// log's partition.
+/// Opens a log for reading, bypassing the page cache because another node may have written to it.
+/// On a cluster's quorum disk, opens the log's partition.
 pub(super) fn open(path: &Path, context: &Context) -> Result<(Place, Arc<dyn Storage>), Failure> {
     let (mut place, disk) = open_whole(path, context)?;
     let (log, before) = log_on(disk);
@@ -109,9 +109,10 @@ pub(super) fn open(path: &Path, context: &Context) -> Result<(Place, Arc<dyn Sto
     Ok((place, log))
 }
 
-/// Where on the disk its log is or would be, and the bytes before it: the log's partition where there is one, or all of it.
+/// Returns the log's region and its byte offset: the log partition if there is one, or else the
+/// whole disk.
 pub(super) fn log_on(disk: Arc<dyn Storage>) -> (Arc<dyn Storage>, u64) {
-    // What cannot be read is reported by whoever looks for the log.
+    // A read error is reported later, when the caller opens the log.
     match partitions::log_of(&*disk).ok().flatten() {
         Some(range) => (
             Arc::new(Part {
@@ -146,12 +147,12 @@ fn open_whole(path: &Path, context: &Context) -> Result<(Place, Arc<dyn Storage>
     Ok((place, storage))
 }
 
-/// What a first walk over all blocks found.
+/// The result of an initial scan of all blocks.
 pub(super) struct Walked {
-    /// No block refused to be read.
+    /// Whether every block could be read.
     pub(super) all_readable: bool,
-    /// The log in memory. Not when a block cannot be read, for touching that one would end the process; nor where there
-    /// is no file to map.
+    /// The memory-mapped log. `None` if there is no file to map, or if a block is unreadable,
+    /// because accessing that block would crash the process.
     pub(super) mapped: Option<Mapped>,
 }
 
@@ -187,7 +188,7 @@ fn is_readable(storage: &dyn Storage, progress: &mut dyn FnMut(u64)) -> bool {
     true
 }
 
-/// A number of bytes for people.
+/// Formats a byte count for display.
 pub(super) fn bytes(count: u64) -> String {
     const UNITS: [(&str, u64); 3] = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
     for (unit, size) in UNITS {

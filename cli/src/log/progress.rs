@@ -1,18 +1,18 @@
-//! A bar for whoever watches: on stderr, only when it is a terminal, and never beside JSON.
+//! A progress bar on stderr, shown only on a terminal and never with JSON output.
 
 use crate::Context;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-/// A bar that counts bytes; it is gone when it is dropped.
+/// A progress bar that counts bytes, cleared on drop.
 pub(super) struct Bar(ProgressBar);
 
 impl Bar {
-    /// A bar of this length, if anybody watches.
+    /// Creates a bar for `bytes` bytes, visible only in interactive use.
     pub(super) fn new(context: &Context, what: &'static str, bytes: u64) -> Self {
         let target = if context.output.is_json() {
             ProgressDrawTarget::hidden()
         } else {
-            // Which stays hidden, too, where stderr is no terminal.
+            // This target also hides the bar if stderr is not a terminal.
             ProgressDrawTarget::stderr()
         };
         let style = ProgressStyle::with_template(
@@ -25,7 +25,7 @@ impl Bar {
         })
     }
 
-    /// So many bytes of this many.
+    /// Sets the progress to `done` of `total` bytes.
     pub(super) fn at(&self, done: u64, total: u64) {
         self.0.set_length(total);
         self.0.set_position(done);

@@ -1,4 +1,5 @@
-//! `qctl log salvage`: what is good of a damaged log, in a new one. The damaged one is only read.
+//! `qctl log salvage`: copies the intact parts of a damaged log to a new one. The damaged log is
+//! only read.
 
 use super::destination::{Destination, Plan, Wish};
 use super::progress::Bar;
@@ -43,7 +44,7 @@ pub(crate) struct Args {
     /// The damaged log: a file or a block device
     #[arg(value_name = "LOG")]
     from: PathBuf,
-    /// The new one: a file to make, or a block device
+    /// The new log: a file to create, or a block device
     #[arg(value_name = "NEW")]
     to: PathBuf,
     #[command(flatten)]
@@ -53,7 +54,7 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// Copies.
+    /// Salvages the log.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let signals = Undoing::catch(context.output.is_json());
         let (source, storage) = place::open(&self.from, context)?;
@@ -74,7 +75,7 @@ impl Args {
             wish.size = Some(source.bytes);
         }
         if let Some(log) = &found.log {
-            // Records as large as the old log took must fit in a segment of the new one.
+            // The largest record that the old log accepted must fit in a segment of the new one.
             wish.segments.get_or_insert(log.format.segments);
             if wish.size.is_none_or(|size| size >= source.bytes) {
                 wish.segment_size.get_or_insert(log.format.segment_bytes);
@@ -113,7 +114,8 @@ impl Args {
     }
 }
 
-/// Do both names lead to one place? A unit that is reached past the kernel has no path, and a file that is to be made none yet.
+/// Returns whether both names refer to the same location. Also compares them literally, because
+/// user-space disks and files not yet created have no canonical path.
 fn is_same(from: &Path, to: &Path) -> bool {
     let (found, other) = (std::fs::canonicalize(from), std::fs::canonicalize(to));
     from == to || found.is_ok_and(|found| other.is_ok_and(|other| found == other))

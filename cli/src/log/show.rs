@@ -1,4 +1,4 @@
-//! `qctl log show`: what a log is, whose, and how each copy of everything is.
+//! `qctl log show`: prints a log's layout and owner, and the health of each copy of its structures.
 
 use super::failure;
 use super::place::{self, Place};
@@ -27,7 +27,7 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// Shows it.
+    /// Prints the log's description.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let (place, storage) = place::open(&self.path, context)?;
         let inspection = inspect(&storage, &mut |_, _| {});

@@ -1,4 +1,4 @@
-//! The times that a cluster goes by, as its log's superblock has them.
+//! A cluster's timings, as recorded in its log's superblock.
 
 use crate::arbitrate::record::ms;
 use qlog::Cluster;
@@ -6,7 +6,7 @@ use quorum_core::arbitration::Mode;
 use quorum_core::times::{Profile, Times};
 use serde_json::{Value, json};
 
-/// The profile that has these times in one of the modes, and that mode.
+/// Finds the profile and mode that produce `times`.
 fn profile_of(times: &Times) -> Option<(Profile, Mode)> {
     let all = Profile::ALL
         .into_iter()
@@ -15,7 +15,7 @@ fn profile_of(times: &Times) -> Option<(Profile, Mode)> {
         .find(|(profile, mode)| profile.times(*mode) == *times)
 }
 
-/// For programs; null where the log does not say, or another version of qctl said it.
+/// Returns the timings as JSON, or null if the log has none or another version of qctl wrote them.
 pub(crate) fn json(cluster: &Cluster) -> Value {
     let Some(times) = Times::from_bytes(&cluster.times) else {
         return Value::Null;
@@ -32,7 +32,7 @@ pub(crate) fn json(cluster: &Cluster) -> Value {
     })
 }
 
-/// For people; none where the log does not say.
+/// Describes the timings, or returns `None` if the log has none.
 pub(crate) fn words(cluster: &Cluster) -> Option<String> {
     if cluster.times.is_empty() {
         return None;

@@ -1,4 +1,4 @@
-//! A log on a logical unit that this host reaches past the kernel: `iscsi://…`, or an emulated one.
+//! A log on a logical unit that is opened in user space: `iscsi://…`, or an emulated unit.
 
 use crate::Context;
 use crate::exit::{Exit, Failure};
@@ -9,23 +9,23 @@ use scsi::reservation::{Answer, Reply, Verb};
 use std::path::Path;
 use std::time::Duration;
 
-/// The bound on opening the unit, and on each command.
+/// Timeout for opening the unit, and for each command.
 const BOUND: Duration = Duration::from_secs(5);
 
-/// A unit, and who is registered on it.
+/// An open unit and its registrations.
 pub(super) struct OpenLun {
     pub(super) lun: Lun,
-    /// In words, each.
+    /// A description of each registration.
     pub(super) registered: Vec<String>,
 }
 
-/// Does this name a unit, and not a file?
+/// Returns whether `path` names a logical unit rather than a file.
 pub(super) fn is_one(path: &Path) -> bool {
     let name = path.to_str().unwrap_or_default();
     name.starts_with("emu:") || name.starts_with("iscsi:")
 }
 
-/// Opens it.
+/// Opens the unit and reads its registrations.
 pub(super) fn open(path: &Path, context: &Context) -> Result<OpenLun, Failure> {
     let name = path.to_str().unwrap_or_default();
     let options = Options {
@@ -50,7 +50,7 @@ pub(super) fn open(path: &Path, context: &Context) -> Result<OpenLun, Failure> {
             .iter()
             .map(|entry| format!("key {} is registered on it", entry.key))
             .collect(),
-        // Without persistent reservations nobody can be.
+        // A disk without persistent reservations has no registrations.
         Answer::Unsupported => Vec::new(),
         answer @ (Answer::Done(_)
         | Answer::Conflict { .. }

@@ -1,4 +1,4 @@
-//! `qctl log verify`: everything is read, and each part gets a verdict.
+//! `qctl log verify`: reads the whole log and gives a verdict for each part.
 
 use super::failure;
 use super::place::{self, Place};
@@ -36,7 +36,7 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// Verifies it.
+    /// Verifies the log.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let (place, storage) = place::open(&self.path, context)?;
         let bar = Bar::new(context, "reading", place.bytes);
@@ -46,7 +46,8 @@ impl Args {
         let bar = Bar::new(context, "verifying", place.bytes);
         let mut progress = |done, total| bar.at(done, total);
         let inspection = match &walked.mapped {
-            // A file that has grown meanwhile is another one.
+            // Use the mapping only if its size matches, because the file may have grown in the
+            // meantime.
             Some(mapped) if mapped.region_bytes() == place.bytes => inspect(mapped, &mut progress),
             Some(_) | None => inspect(&storage, &mut progress),
         };
@@ -75,7 +76,7 @@ impl Args {
 
 struct Verified {
     place: Place,
-    /// No block of the region refused to be read.
+    /// Whether every block of the region could be read.
     all_readable: bool,
     verdict: Verdict,
     parts: Vec<Part>,

@@ -1,4 +1,4 @@
-//! An inspection in JSON and in words: what `show` and `verify` share.
+//! Formats an inspection as JSON and as text, for both `show` and `verify`.
 
 use super::{place, times};
 use crate::output::{BAD, FAINT, GOOD, STRONG, WARN};
@@ -9,14 +9,14 @@ use qlog::{Format, Lsn, OpenError, Owner};
 use serde_json::{Value, json};
 use std::io::{self, Write};
 
-/// How a whole region is.
+/// The overall health of a log region.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Verdict {
-    /// Everything is as it was written.
+    /// Nothing is damaged.
     Good,
-    /// Something is damaged, and nothing is lost by it.
+    /// Part of the log is damaged, but no data is lost.
     Degraded,
-    /// Something that was acknowledged is damaged.
+    /// Acknowledged data is damaged.
     Corrupt,
 }
 
@@ -89,7 +89,7 @@ pub(super) fn health_json(health: &Health) -> Value {
     }
 }
 
-/// Nothing for what is good.
+/// Describes a part's damage, or returns an empty string if it is healthy.
 pub(super) fn health_words(health: &Health) -> String {
     match health {
         Health::Good => String::new(),
@@ -109,12 +109,12 @@ pub(crate) fn owner_words(owner: Owner) -> String {
     format!("node {} (key {:#x})", owner.node, owner.key)
 }
 
-/// An LSN as JSON has it.
+/// Returns an LSN as a JSON string.
 pub(super) fn lsn(lsn: Lsn) -> Value {
     json!(lsn.to_string())
 }
 
-/// The code of a refusal, for programs.
+/// Returns the error that prevented opening the log as JSON, or null if there is none.
 pub(super) fn refusal_json(refused: Option<&OpenError>) -> Value {
     let Some(error) = refused else {
         return Value::Null;
@@ -268,7 +268,7 @@ fn segment_json(segment: &Segment) -> Value {
     })
 }
 
-/// Whose a log is, behind its name: nothing for one that was made without a cluster.
+/// Returns the " of cluster NAME" suffix for a log, or an empty string if it has no cluster.
 pub(crate) fn of_cluster(name: &str) -> String {
     if name.is_empty() {
         String::new()
@@ -382,7 +382,7 @@ pub(super) fn health_line(page: &mut dyn Write, health: &Health) -> io::Result<(
     writeln!(page, "            {}", health_words(health))
 }
 
-/// The superblock copies in a line, and those with something to be said.
+/// Writes a one-line summary of the superblock copies, and a line for each unhealthy one.
 pub(super) fn copies_text(page: &mut dyn Write, copies: &[SuperblockCopy]) -> io::Result<()> {
     let counting: Vec<String> = copies
         .iter()

@@ -1,4 +1,4 @@
-//! `qctl completions`: what a shell offers is what people are meant to type.
+//! `qctl completions`: shell completions, without hidden commands and options.
 
 use crate::exit::{Exit, Failure};
 use crate::{Cli, Context};
@@ -35,16 +35,18 @@ pub(super) fn script(shell: clap_complete::Shell) -> Vec<u8> {
     script
 }
 
-/// The command without what is hidden: the generators would offer that too, and nothing can be taken out of a command.
+/// Rebuilds the command without its hidden parts. The generators would offer those too, and clap
+/// cannot remove parts from a command.
 fn visible(command: &Command) -> Command {
     let arguments = command.get_arguments().filter(|arg| !arg.is_hide_set());
     let arguments: Vec<_> = arguments.collect();
     let subcommands = command.get_subcommands().filter(|sub| !sub.is_hide_set());
-    // An argument may require a group. A group must not name an argument that is left out.
+    // Keep groups, because arguments may require them, unless they name a hidden argument.
     let is_shown = |id| arguments.iter().any(|arg| arg.get_id() == id);
     let groups = command.get_groups();
     let groups = groups.filter(|group| group.get_args().all(is_shown));
-    // A command wants a name that lives for ever; the program ends with the script.
+    // clap needs a `'static` name. The leak is harmless: the program exits after printing the
+    // script.
     let name: &'static str = command.get_name().to_owned().leak();
     let mut shown = Command::new(name)
         .args(arguments.iter().copied().cloned())

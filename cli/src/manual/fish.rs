@@ -1,9 +1,11 @@
-//! What fish completes, for verbs at any depth: clap's own generator stops below the second one, and knows no operands.
+//! Completions for fish, for subcommands at any depth. clap's own generator stops at the second
+//! level and ignores operands.
 
 use clap::{Arg, Command};
 use std::fmt::Write as _;
 
-/// Finds the verbs of a command line among its words. An option's value is none, unless it is named like the next verb.
+/// Fish functions that find the subcommands in a command line. An option's value is skipped unless
+/// it matches a possible next subcommand.
 const FUNCTIONS: &str = "
 function __qctl_verbs
     set -l verbs
@@ -22,7 +24,7 @@ end
 
 ";
 
-/// The script, for a command that was built.
+/// Generates the script. `root` must already be built.
 pub(super) fn script(root: &Command) -> String {
     let (mut known, mut lines) = (Vec::new(), String::new());
     below(root, "", &mut known, &mut lines);
@@ -33,18 +35,18 @@ pub(super) fn script(root: &Command) -> String {
     )
 }
 
-/// Adds what can follow these verbs, and all that is below them.
+/// Adds the completions for the subcommand path `verbs`, recursively.
 fn below(command: &Command, verbs: &str, known: &mut Vec<String>, lines: &mut String) {
     let here = format!(" -n '__qctl_at {verbs}'");
     let mut line = |place: &str, what: &str, about: Option<String>| {
         let about = about.map_or_else(String::new, |about| format!(" -d {}", quoted(&about)));
-        // Writing to a text cannot fail.
+        // Writing to a `String` cannot fail.
         let _written = writeln!(lines, "complete -c qctl{place}{what}{about}");
     };
     if command.get_positionals().next().is_none() {
         line(&here, " -f", None);
     }
-    // Those of every verb are told once.
+    // Global options are emitted only once, at the root.
     let own = |arg: &&Arg| verbs.is_empty() || !arg.is_global_set();
     for arg in command.get_arguments().filter(own) {
         let place = if arg.is_global_set() { "" } else { &here };
@@ -67,7 +69,7 @@ fn below(command: &Command, verbs: &str, known: &mut Vec<String>, lines: &mut St
         let name = sub.get_name();
         line(&here, &format!(" -a {name}"), sub.get_about().map(one_line));
     }
-    // `help` repeats every verb.
+    // Skip `help`, which repeats every subcommand.
     for sub in command
         .get_subcommands()
         .filter(|sub| sub.get_name() != "help")
@@ -80,7 +82,7 @@ fn below(command: &Command, verbs: &str, known: &mut Vec<String>, lines: &mut St
     }
 }
 
-/// What stands behind an option, or in the place of an operand.
+/// Returns the `complete` flags for an option's value or an operand.
 fn values(arg: &Arg) -> String {
     if !arg.get_num_args().is_some_and(|count| count.takes_values()) {
         return String::new();
@@ -96,7 +98,8 @@ fn values(arg: &Arg) -> String {
         .collect();
     let requires = if arg.is_positional() { "" } else { " -r" };
     if possible.is_empty() {
-        // Files are offered: most take one, or a disk, and the others have nothing better.
+        // Fall back to file names: most arguments take a file or a disk, and there is no better
+        // choice for the rest.
         return requires.to_owned();
     }
     format!("{requires} -f -a {}", quoted(&possible.join(" ")))
@@ -106,7 +109,7 @@ fn one_line(text: &clap::builder::StyledStr) -> String {
     text.to_string().replace('\n', " ")
 }
 
-/// A text that fish takes as it is.
+/// Quotes `text` as a fish string literal.
 fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\\', "\\\\").replace('\'', "\\'"))
 }

@@ -1,13 +1,14 @@
-//! What somebody has meant who types a command of another cluster, or a verb that this program calls otherwise.
+//! Suggests the `qctl` command when a user types another cluster manager's command, or a synonym of
+//! one of our verbs.
 //!
-//! Both the noun and the verb count: `group remove` is no advice about machines.
+//! Both the noun and the verb must match, so that `group remove` never gets a hint about nodes.
 
 use super::tables::{OTHERS, OURS};
 
-/// Programs whose name nobody repeats behind `qctl`. A cmdlet of PowerShell is a word by itself.
+/// Program names that users omit after `qctl`. A PowerShell cmdlet has no such prefix.
 const TOOLS: [&str; 4] = ["pcs", "crm", "ha-manager", "qctl"];
 
-/// Our command for these words, with the names that stand among them.
+/// Returns the equivalent `qctl` command, filled in with the names that the user typed.
 pub(crate) fn hint(typed: &[String]) -> Option<String> {
     let is_option = |word: &&String| word.starts_with('-');
     let words = typed.iter().filter(|word| !is_option(word));
@@ -15,7 +16,7 @@ pub(crate) fn hint(typed: &[String]) -> Option<String> {
     let lines = OURS.iter().chain(OTHERS);
     let lines = lines.flat_map(|(there, here)| there.split(", ").map(move |one| (one, *here)));
     let fitting = lines.filter_map(|(there, here)| fit(there, here, &words));
-    // Of two that fit, the one that says more. The first counts among equals.
+    // Prefer the pattern that matches the most words. The first one wins a tie.
     let mut best: Option<(usize, String)> = None;
     for (count, here) in fitting {
         if best.as_ref().is_none_or(|(most, _)| count > *most) {
@@ -25,7 +26,8 @@ pub(crate) fn hint(typed: &[String]) -> Option<String> {
     best.map(|(_, here)| here).or_else(|| by_its_words(&words))
 }
 
-/// How many words of the line are the typed ones, and our line with their names. None when one of them differs.
+/// Matches the typed words against a pattern. Returns the number of matching words and our command
+/// with the typed names filled in, or `None` on a mismatch.
 fn fit(there: &str, here: &str, typed: &[&str]) -> Option<(usize, String)> {
     let mut line = there.split(' ').filter(|word| !word.starts_with('-'));
     let first = line.next()?;
@@ -43,7 +45,7 @@ fn fit(there: &str, here: &str, typed: &[&str]) -> Option<(usize, String)> {
             }
             count += 1;
         } else if let Some(typed) = typed.filter(|typed| !typed.contains('=')) {
-            // A resource is GROUP.NAME, and a group has no dot as a rule.
+            // A resource is GROUP.NAME, while a group name usually has no dot.
             let has_dot = typed.contains('.');
             if *wanted == "RESOURCE" && !has_dot || *wanted == "GROUP" && has_dot {
                 return None;
@@ -55,19 +57,19 @@ fn fit(there: &str, here: &str, typed: &[&str]) -> Option<(usize, String)> {
         let found = names.iter().find(|(name, _)| *name == word);
         found.map_or_else(|| word.to_owned(), |(_, typed)| (*typed).to_owned())
     };
-    // GROUP.NAME is two of them.
+    // GROUP.NAME consists of two placeholders.
     let whole = |word: &str| word.split('.').map(named).collect::<Vec<_>>().join(".");
     let here: Vec<String> = here.split(' ').map(whole).collect();
     (count > 0).then(|| (count, here.join(" ")))
 }
 
-/// Words in capitals stand for what people name.
+/// Returns whether `word` is in capitals, and so stands for a name that the user supplies.
 fn is_a_name(word: &str) -> bool {
     word.starts_with(|letter: char| letter.is_ascii_uppercase())
         && !word.contains(|letter: char| letter.is_ascii_lowercase())
 }
 
-/// Lines of other tools that have this noun and its verb, wherever they stand.
+/// Looks for other tools' commands that contain the typed noun and verb in any position.
 fn by_its_words(typed: &[&str]) -> Option<String> {
     let [noun, verb, ..] = typed else {
         return None;
@@ -86,7 +88,7 @@ fn by_its_words(typed: &[&str]) -> Option<String> {
 mod tests {
     use super::hint;
 
-    /// What people type who know these tools by heart, with `qctl` in the place of their program.
+    /// Commands that users of other tools type out of habit after `qctl`, with the expected hints.
     const HABITS: [(&str, &str); 57] = [
         // pcs
         (
@@ -169,7 +171,7 @@ mod tests {
         ("migrate web b", "qctl group move web b"),
         ("config", "qctl config list"),
         ("remove web", "qctl group delete web"),
-        // Verbs that are called otherwise here
+        // Synonyms of our verbs
         ("group remove ip2", "qctl group delete ip2"),
         ("group add web", "qctl group create web -- COMMAND"),
         ("group status web", "qctl group show web"),

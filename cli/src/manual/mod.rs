@@ -1,12 +1,12 @@
-//! What `qctl` says about itself: manual pages, and completions.
+//! Manual pages, shell completions and usage hints.
 //!
-//! | file | what it is |
+//! | file | purpose |
 //! |---|---|
-//! | [`page`] | a command as a manual page |
-//! | [`tables`] | exit codes, privileges, the lines of other tools |
-//! | [`completions`] | the script that a shell completes from |
-//! | [`fish`] | the one for fish |
-//! | [`hints`] | what somebody has meant who types a verb of another tool |
+//! | [`page`] | renders a command as a manual page |
+//! | [`tables`] | exit codes, privileges, equivalents of other tools' commands |
+//! | [`completions`] | generates shell completion scripts |
+//! | [`fish`] | the completion script for fish |
+//! | [`hints`] | suggestions for users who type another tool's command |
 //! | [`usage`] | the usage line of an error |
 
 mod completions;
@@ -47,7 +47,8 @@ pub(crate) struct ManArgs {
 }
 
 impl ManArgs {
-    /// Shows the main page, prints its source where nobody reads along, or writes every page.
+    /// Shows the main page, or prints its source if stdout is not a terminal. Given a directory,
+    /// writes every page there instead.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let Some(directory) = self.directory else {
             let page = page::main();
@@ -70,13 +71,13 @@ impl ManArgs {
     }
 }
 
-/// Hands a page to man(1), which formats it and finds the reader's pager.
+/// Pipes a page to man(1), which formats it and starts the user's pager.
 fn show(page: &[u8]) -> io::Result<()> {
     let mut man = Command::new("man")
         .args(["--local-file", "-"])
         .stdin(Stdio::piped())
         .spawn()?;
-    // Who closes the pager early has read enough.
+    // Ignore write errors: the user may close the pager early.
     let _read = man.stdin.take().map(|mut stdin| stdin.write_all(page));
     man.wait().map(|_| ())
 }
@@ -99,7 +100,7 @@ mod tests {
     use super::*;
     use clap::Parser;
 
-    /// Every command that people see, with its way there.
+    /// Returns every visible command with its full name.
     fn commands() -> Vec<(String, clap::Command)> {
         let mut root = Cli::command().disable_help_subcommand(true);
         root.build();
@@ -131,20 +132,21 @@ mod tests {
         }
     }
 
-    /// The commands of this program in a line of shell, each as its words.
+    /// Extracts the `qctl` commands from a shell line, each split into words.
     fn ours(line: &str) -> Vec<Vec<String>> {
         let ends = ["|", "||", "&&", "&", ";", ">", ">>", "<", "2>&1"];
         let words = shlex::split(line).unwrap_or_default();
         let commands = words.split(|word| ends.contains(&word.as_str()));
         let from_program = commands.filter_map(|command| {
             let program = command.iter().position(|word| word == "qctl")?;
-            // What stands before it may be `sudo`, `ssh b`, or a variable of its environment.
+            // `qctl` may be preceded by `sudo`, `ssh b` or an environment variable.
             (program <= 2).then(|| command[program..].to_vec())
         });
         from_program.collect()
     }
 
-    /// Does the program understand it? A name in capitals stands for what people know; `…` for what is left out.
+    /// Returns the error if `command` does not parse. Words in capitals are placeholders, and `…`
+    /// marks an omission.
     fn refusal(command: &[String]) -> Option<String> {
         use clap::error::ErrorKind;
         let words = command.iter().map(|word| match word.as_str() {
@@ -173,7 +175,7 @@ mod tests {
         (!is_shortened.contains(&why.kind())).then(|| format!("{}: {why}", words.join(" ")))
     }
 
-    /// Lines of shell in a page of the documentation: whole blocks, and what stands between backticks.
+    /// Extracts the shell lines from a documentation page: `sh` blocks and inline code.
     fn lines_of(page: &str) -> Vec<String> {
         let mut lines = Vec::new();
         for (place, part) in page.split("```").enumerate() {
@@ -204,7 +206,7 @@ mod tests {
             let after = command.get_after_help().map(ToString::to_string);
             let after = after.unwrap_or_default().replace("\\\n", " ");
             let examples = after.lines().filter_map(|line| line.strip_prefix("  "));
-            // Two spaces are between a command and what it is for.
+            // A run of spaces separates a command from its description.
             let examples = examples.filter(|line| line.starts_with("qctl "));
             lines.extend(examples.map(|line| line.split("   ").next().unwrap().to_owned()));
         }

@@ -1,4 +1,4 @@
-//! A command as a manual page: what it says of itself, with its examples line for line.
+//! Renders a command's help as a manual page, keeping its examples verbatim.
 
 use super::tables::{
     EXIT_WORDS, FILES, OTHERS, OTHERS_WORDS, PRIVILEGES, PRIVILEGES_WORDS, WITH_COMMAND,
@@ -8,7 +8,7 @@ use crate::exit::Exit;
 use clap::{Command, CommandFactory};
 use clap_mangen::Man;
 
-/// The page of `qctl` itself, with the tables.
+/// Renders the page of `qctl` itself, including the tables.
 pub(super) fn main() -> Vec<u8> {
     let mut root = Cli::command().disable_help_subcommand(true);
     root.build();
@@ -24,12 +24,12 @@ pub(super) fn main() -> Vec<u8> {
     text
 }
 
-/// The name of a command's page: `qctl-disk-show`.
+/// Returns the name of a command's page, such as `qctl-disk-show`.
 pub(super) fn name(command: &Command) -> &str {
     command.get_display_name().unwrap_or(command.get_name())
 }
 
-/// The page of a command that was built.
+/// Renders the page of `command`, which must already be built.
 pub(super) fn of(command: &Command) -> Vec<u8> {
     let man = Man::new(command.clone());
     let mut text = Vec::new();
@@ -49,7 +49,8 @@ pub(super) fn of(command: &Command) -> Vec<u8> {
     text
 }
 
-/// What stands under the help: words are set anew, lines that are indented are examples and stay as they are.
+/// Renders the text below the help. Prose is reflowed, while indented lines are examples and stay
+/// verbatim.
 fn below(after: &str) -> Vec<u8> {
     let (notes, examples) = match after.split_once("Examples:\n") {
         Some((notes, examples)) => (notes, Some(examples)),
@@ -88,7 +89,7 @@ fn lines(words: &str) -> String {
     text
 }
 
-/// A section of a manual page: a paragraph, and a list of what and what about it.
+/// Renders a section that consists of a paragraph and a definition list.
 fn section<S: AsRef<str>>(title: &str, words: &str, rows: &[(S, S)]) -> Vec<u8> {
     let mut text = format!(".SH {title}\n{}\n", roff(words));
     for (what, about) in rows {
@@ -98,7 +99,8 @@ fn section<S: AsRef<str>>(title: &str, words: &str, rows: &[(S, S)]) -> Vec<u8> 
     text.into_bytes()
 }
 
-/// Text as roff takes it: no line begins a request, and dashes are the ASCII ones that shells know.
+/// Escapes text for roff, so that no line starts a request and dashes stay ASCII, as shells
+/// require.
 fn roff(text: &str) -> String {
     let text = text
         .replace('\\', "\\\\")

@@ -1,4 +1,4 @@
-//! The tables of the manual page of `qctl` itself: privileges, the lines of other tools, files.
+//! Tables for the main manual page: privileges, equivalents of other tools' commands, and files.
 
 pub(super) const EXIT_WORDS: &str = "33 and 112 mean that a change may or may not have happened: qctl disk show \
                           tells what is true now.";
@@ -233,7 +233,7 @@ pub(super) const OTHERS: &[(&str, &str)] = &[
     ("crm_simulate", "qctl plan node-fails NODE"),
 ];
 
-/// Verbs that this program calls otherwise, and ours. No page has them: who types one is told.
+/// Synonyms of our verbs, each with the real command. They appear only in hints, not in any page.
 pub(super) const OURS: &[(&str, &str)] = &[
     (
         "qctl group remove GROUP, qctl group rm GROUP, qctl group del GROUP, qctl group destroy GROUP",
@@ -339,7 +339,7 @@ pub(super) const FILES: [(&str, &str); 1] = [(
     "takes one audit event for each change: user, disk, state before and after",
 )];
 
-/// The code of a command that was run.
+/// The row of the exit status table for a command that `qctl` ran.
 pub(super) const WITH_COMMAND: (&str, &str) = (
     "other",
     "with a command behind --: its own status (128 and the signal), unless the disk was lost (106) or never owned (24)",

@@ -1,4 +1,4 @@
-//! The usage line of an error shows the command, without the options that every command has.
+//! Removes the global options from the usage line of an error.
 //!
 //! clap repeats each option that was given, including those that came from the environment.
 
@@ -7,10 +7,11 @@ use clap::CommandFactory;
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue};
 
-/// Not global, but hidden and set by the environment.
+/// An option that is not global, but is also removed because it is hidden and set by the
+/// environment.
 const HOST_FILES: &str = " --host-files <DIR>";
 
-/// The same error with a plain usage line.
+/// Returns `error` without the global options in its usage line.
 pub(crate) fn without_global_options(mut error: clap::Error) -> clap::Error {
     let Some(ContextValue::StyledStr(usage)) = error.get(ContextKind::Usage) else {
         return error;

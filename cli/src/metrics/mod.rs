@@ -1,9 +1,9 @@
 //! Metrics for a monitoring system, in Prometheus' text format.
 //!
-//! | file | what it is |
+//! | file | purpose |
 //! |---|---|
-//! | [`text`] | a page of metrics |
-//! | [`server`] | answers whoever asks for it |
+//! | [`text`] | formats a page of metrics |
+//! | [`server`] | serves the page over HTTP |
 
 mod server;
 mod text;

@@ -1,8 +1,8 @@
-//! Answers `GET` and `HEAD` of `/metrics`, and nothing else: a request line is all that is read of a request.
+//! Serves only `GET` and `HEAD` for `/metrics`. Everything after the request line is ignored.
 //!
 //! Invariants:
-//! * whoever asks is waited for only so long, and only a few are answered at once;
-//! * nothing that keeps a disk waits for anything here.
+//! * reads and writes have a timeout, and only a few clients are served at once;
+//! * no thread that defends a disk ever waits for this server.
 
 use crate::exit::{Exit, Failure};
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -11,16 +11,16 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// So many are answered at once; the others wait in the socket's own queue.
+/// Maximum number of clients served at once. Others wait in the listen backlog.
 const ANSWERS_MAX: usize = 4;
 
-/// A scraper of the local network asks, and reads, within this time.
+/// Read and write timeout, long enough for a scraper on the local network.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// A longer request is none of a scraper.
+/// Maximum request size. No scraper sends more.
 const REQUEST_BYTES_MAX: u64 = 8 * 1024;
 
-/// Where metrics are answered: `127.0.0.1:9665`, or `9665` for this host alone.
+/// The listen address for metrics: `127.0.0.1:9665`, or just `9665` for loopback.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Address(pub(crate) SocketAddr);
 
@@ -36,10 +36,11 @@ impl FromStr for Address {
     }
 }
 
-/// Answers from now on, with what `page` says then. The address, with the port that the system chose for port 0.
+/// Starts the server, which calls `page` for each request. Returns the bound address, with the port
+/// that the system chose if port 0 was given.
 ///
 /// # Errors
-/// When the address cannot be had.
+/// Fails if the address cannot be bound.
 pub(crate) fn serve(
     address: Address,
     page: impl Fn() -> String + Send + Sync + 'static,
@@ -68,9 +69,9 @@ fn listen(
                 let (listener, page) = &*shared;
                 loop {
                     match listener.accept() {
-                        // A scraper that goes away comes again.
+                        // Ignore errors: a scraper that disconnects will retry.
                         Ok((stream, _)) => drop(answer(&stream, page)),
-                        // Out of descriptors, for example: not at once again.
+                        // Back off, because the process may be out of descriptors, for example.
                         Err(_) => std::thread::sleep(PATIENCE),
                     }
                 }
@@ -85,14 +86,14 @@ fn answer(mut stream: &TcpStream, page: &dyn Fn() -> String) -> io::Result<()> {
     let mut request = BufReader::new(stream.take(REQUEST_BYTES_MAX));
     let mut first = String::new();
     request.read_line(&mut first)?;
-    // To its end: a connection that is closed with something unread is reset, and the answer with it.
+    // Read all headers: closing a connection with unread data resets it, which loses the response.
     let mut line = String::new();
     while request.read_line(&mut line)? > 0 && !line.trim_end().is_empty() {
         line.clear();
     }
     let mut words = first.split_whitespace();
     let (verb, target) = (words.next(), words.next().unwrap_or_default());
-    // Scrapers may send parameters, which choose nothing here.
+    // Ignore any query parameters.
     let path = target.split('?').next();
     let (status, mut body) = match (verb, path) {
         (Some("GET" | "HEAD"), Some("/metrics" | "/")) => ("200 OK", page()),

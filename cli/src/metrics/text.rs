@@ -1,22 +1,23 @@
-//! A page in the text format (version 0.0.4): for each metric its help, its type and its samples.
+//! Prometheus' text format (version 0.0.4), in which each metric has a help line, a type and
+//! samples.
 
 use std::fmt::Write;
 use std::time::Duration;
 
-/// A page that is being written.
+/// A builder for a page of metrics.
 #[derive(Default)]
 pub(crate) struct Page(String);
 
-/// What tells the samples of one metric apart.
+/// The labels that distinguish the samples of one metric.
 pub(crate) type Labels<'a> = &'a [(&'a str, &'a str)];
 
 impl Page {
-    /// What can go up and down.
+    /// Adds a gauge, a value that can rise and fall.
     pub(crate) fn gauge(&mut self, name: &str, help: &str, samples: &[(Labels<'_>, f64)]) {
         self.metric(name, help, "gauge", samples);
     }
 
-    /// What only grows.
+    /// Adds a counter, a value that only increases.
     pub(crate) fn counter(&mut self, name: &str, help: &str, samples: &[(Labels<'_>, f64)]) {
         self.metric(name, help, "counter", samples);
     }
@@ -31,7 +32,7 @@ impl Page {
         }
     }
 
-    /// How often something took how long.
+    /// Adds a histogram of durations.
     pub(crate) fn histogram(&mut self, name: &str, help: &str, spans: &Histogram) {
         self.head(name, help, "histogram");
         let bucket = format!("{name}_bucket");
@@ -64,13 +65,13 @@ impl Page {
         let _written = writeln!(self.0, "{end} {value}");
     }
 
-    /// The page.
+    /// Returns the finished page.
     pub(crate) fn into_text(self) -> String {
         self.0
     }
 }
 
-/// Counts are exact up to 2^53.
+/// Converts a count to a sample value, exactly up to 2^53.
 #[expect(
     clippy::cast_precision_loss,
     reason = "nothing here happens 2^53 times"
@@ -79,12 +80,13 @@ pub(crate) fn as_f64(count: u64) -> f64 {
     count as f64
 }
 
-/// Upper bounds in seconds, from a disk in memory to one that costs its owner the disk.
+/// Upper bucket bounds in seconds, from the latency of an in-memory disk to one at which the owner
+/// loses the disk.
 const BOUNDS: [f64; 12] = [
     0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 5.0,
 ];
 
-/// How often something took how long.
+/// A histogram of durations.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct Histogram {
     counts: [u64; BOUNDS.len()],
@@ -93,7 +95,7 @@ pub(crate) struct Histogram {
 }
 
 impl Histogram {
-    /// It took this long once more.
+    /// Records one duration.
     pub(crate) fn add(&mut self, span: Duration) {
         let seconds = span.as_secs_f64();
         if let Some(bucket) = BOUNDS.iter().position(|bound| seconds <= *bound) {

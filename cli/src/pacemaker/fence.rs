@@ -1,16 +1,18 @@
-//! The fence agent: who may write to the disks, by Write Exclusive, Registrants Only.
+//! The fence agent, which controls write access with a Write Exclusive, Registrants Only
+//! reservation.
 //!
 //! ```text
-//!   on      this node registers its key on every path, and reserves where nobody has      run on the node itself
-//!   off     PREEMPT AND ABORT of the node's key, and a look at what is left               run on another node
-//!   status  is the node's key registered?          monitor  does the disk answer, and is this node let in?
+//!   on       on the node itself: registers its key on every path, reserves if unreserved
+//!   off      on another node: PREEMPT AND ABORT of the node's key, then verifies the result
+//!   status   checks whether the node's key is registered
+//!   monitor  checks that the disk responds and that this node has access
 //! ```
 //!
 //! Invariants:
-//! * nothing is called done that was not read back;
-//! * who is cut off itself cuts nobody off;
-//! * several disks are taken in their order, and the first that is lost ends it: of two nodes that fence each other one wins
-//!   everywhere.
+//! * Success is reported only after the state has been read back.
+//! * A fenced node cannot fence another node.
+//! * Disks are processed in order, and the action stops at the first disk that is lost. If two
+//!   nodes fence each other, one therefore wins on all disks.
 
 use super::note::{self, Note};
 use super::parameters::Args;
@@ -23,19 +25,21 @@ use crate::words::quoted;
 use scsi::reservation::{Answer, Key, RegisterOptions, ReservationType, Support, Verb};
 use std::time::Duration;
 
-/// Pacemaker gives an action a minute, unless it was told otherwise.
+/// Timeout for disk commands. By default, Pacemaker allows a minute for a whole action.
 const BOUND: Duration = Duration::from_secs(10);
 
-/// Every registrant may write, and nobody else.
+/// The reservation type, under which only registrants may write.
 const KIND: ReservationType = ReservationType::WriteExclusiveRegistrantsOnly;
 
-/// An attention answers in the place of a command, once each: of a reset, of a lost registration, of a new inquiry.
+/// Maximum attempts per command. Each pending unit attention fails one attempt: a reset, a lost
+/// registration, changed inquiry data.
 const TRIES: usize = 4;
 
-/// Does what is asked, by the contract of fence agents: 0 done or on, 2 off, 1 anything else.
+/// Runs the requested action. Exit codes follow the fence agent API: 0 for success or on, 2 for
+/// off, and 1 otherwise.
 pub(super) fn run(args: Args, context: &mut Context) -> Result<Exit, Failure> {
     let args = args.or_input()?;
-    // The other agents take it in any case of letters, and so do the programs that call them.
+    // Actions are case-insensitive, as in other agents and their callers.
     let action = args.action.as_deref().unwrap_or("off");
     match action.to_ascii_lowercase().as_str() {
         "metadata" => {
@@ -82,10 +86,11 @@ pub(super) fn run(args: Args, context: &mut Context) -> Result<Exit, Failure> {
     }
 }
 
-/// What a fence agent answers for a node that is off.
+/// A fence agent's exit code for a node that is off.
 const OFF: Exit = Exit::NotReady;
 
-/// Pacemaker tells success from failure only, and people read the message.
+/// Sets the exit code to 1. Pacemaker distinguishes only success from failure, and operators read
+/// the message.
 fn plain(mut failure: Failure) -> Failure {
     failure.exit = Exit::Usage;
     failure
@@ -105,11 +110,11 @@ fn read(disk: &str, context: &Context) -> Result<(Session, Reading), Failure> {
     Ok((session, reading))
 }
 
-/// Lets this node write.
+/// Unfences this node, giving it write access.
 fn on(disk: &str, key: Key, aptpl: bool, context: &Context) -> Result<(), Failure> {
     let (mut session, reading) = open(disk, context)?;
     refuse_other_kind(&reading, disk)?;
-    // The bit counts for all nodes, so a node that does not ask for it keeps the disk's state.
+    // APTPL applies to all nodes, so keep the disk's setting unless this node asks to enable it.
     let kept = Aptpl::keep(&mut session)?;
     let switches_on = aptpl && !kept.bit && kept.can.aptpl_capable == Support::Yes;
     for path in session.working() {
@@ -119,7 +124,7 @@ fn on(disk: &str, key: Key, aptpl: bool, context: &Context) -> Result<(), Failur
         }
     }
     if reading.state.reservation.is_none() {
-        // Another node may reserve at the same moment; the look tells.
+        // Another node may reserve concurrently. The read below shows the outcome.
         let _won = send(&mut session, 0, &Verb::Reserve { key, kind: KIND });
     }
     let after = session.read()?;
@@ -137,7 +142,7 @@ fn on(disk: &str, key: Key, aptpl: bool, context: &Context) -> Result<(), Failur
     Note::of(&session, key).write(&runtime_dir())
 }
 
-/// The key is never absent in between: it is replaced in one step.
+/// Registers `key`, replacing any existing key atomically so that the path always has one.
 fn register(
     session: &mut Session,
     path: usize,
@@ -166,7 +171,7 @@ fn register(
     }
 }
 
-/// Cuts a node off.
+/// Fences the node whose key is `victim`.
 fn off(disk: &str, victim: Key, context: &Context) -> Result<(), Failure> {
     let (mut session, reading) = open(disk, context)?;
     let note = Note::read(&runtime_dir(), &session);
@@ -174,7 +179,7 @@ fn off(disk: &str, victim: Key, context: &Context) -> Result<(), Failure> {
         let key = note::key_on(&reading, path)?;
         Some((path, key))
     });
-    // A path that does not know its own nexus has the key that this node registered.
+    // If no path knows its own nexus, use the key that this node recorded when it registered.
     let noted = note
         .map(|note| (0, note.key))
         .filter(|(_, key)| reading.state.has_key(*key));
@@ -208,7 +213,7 @@ fn off(disk: &str, victim: Key, context: &Context) -> Result<(), Failure> {
     }
     let mut after = session.read()?;
     if after.state.reservation.is_none() {
-        // Without one everybody writes, also who is not registered.
+        // Without a reservation, even unregistered nodes can write.
         send(&mut session, path, &Verb::Reserve { key, kind: KIND })?;
         after = session.read()?;
     }
@@ -225,12 +230,12 @@ fn off(disk: &str, victim: Key, context: &Context) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Looks at the disk itself, and at whether this node may still write to it.
+/// Checks that the disk responds and that this node may still write to it.
 fn monitor(disk: &str, context: &Context) -> Result<(), Failure> {
     let (session, reading) = read(disk, context)?;
     refuse_other_kind(&reading, disk)?;
     match Note::read(&runtime_dir(), &session) {
-        // It was never let in since its start: unfencing comes.
+        // This node has not been unfenced since it booted, so unfencing is still to come.
         None => Ok(()),
         Some(note) if note.is_cut_off(&session, &reading) => Err(Failure::new(
             Exit::Lost,
@@ -251,7 +256,7 @@ fn monitor(disk: &str, context: &Context) -> Result<(), Failure> {
     }
 }
 
-/// Under another type the rules of this agent do not hold.
+/// Fails if the disk has another reservation type, under which this agent's rules do not hold.
 fn refuse_other_kind(reading: &Reading, disk: &str) -> Result<(), Failure> {
     match reading.state.reservation {
         Some(held) if held.kind != KIND => Err(Failure::new(
@@ -267,7 +272,7 @@ fn refuse_other_kind(reading: &Reading, disk: &str) -> Result<(), Failure> {
     }
 }
 
-/// Sends a command until it is performed: an attention only says that it was not.
+/// Sends a command, and retries after a unit attention, which means that it was not executed.
 fn send(session: &mut Session, path: usize, verb: &Verb) -> Result<(), Failure> {
     let mut last = None;
     for _ in 0..TRIES {

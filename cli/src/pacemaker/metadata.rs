@@ -1,6 +1,7 @@
-//! What the agents say about themselves, as Pacemaker and its tools read it.
+//! The agents' XML metadata, which Pacemaker and its tools read.
 
-/// Of the fence agent. There is no `reboot`: who is cut off from its disks is not restarted by that.
+/// The fence agent's metadata. There is no `reboot` action, because disk fencing does not restart a
+/// node.
 pub(super) const FENCE: &str = r#"<?xml version="1.0" ?>
 <resource-agent name="fence_qctl" shortdesc="Fence agent for shared SCSI, multipath and NVMe disks">
 <longdesc>fence_qctl cuts a node off from shared disks by persistent reservations (Write Exclusive, Registrants Only). Every node is let in by unfencing when it starts. A node that is fenced can not write any more, and runs on: let a watchdog reset it (qctl pacemaker check), or reboot it. The disks must support persistent reservations; qctl disk check tells.</longdesc>
@@ -48,7 +49,7 @@ pub(super) const FENCE: &str = r#"<?xml version="1.0" ?>
 </resource-agent>
 "#;
 
-/// Of the resource agent.
+/// The resource agent's metadata.
 pub(super) const QUORUM_DISK: &str = r#"<?xml version="1.0"?>
 <!DOCTYPE resource-agent SYSTEM "ra-api-1.dtd">
 <resource-agent name="QuorumDisk" version="1.0">
@@ -91,7 +92,7 @@ pub(super) const QUORUM_DISK: &str = r#"<?xml version="1.0"?>
 mod tests {
     use super::*;
 
-    /// The text of every opening tag, and whether each is closed.
+    /// Returns whether every opening tag has a matching closing tag.
     fn is_well_formed(xml: &str) -> bool {
         let mut open = Vec::new();
         for tag in xml

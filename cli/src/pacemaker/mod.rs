@@ -1,19 +1,20 @@
-//! Agents for Pacemaker: `qctl` under another name, so that one program is installed and the agents are links to it.
+//! Agents for Pacemaker. Each is a link to `qctl`, so only one program is installed.
 //!
-//! | link | verb | what it is |
-//! |---|---|---|
-//! | `/usr/sbin/fence_qctl` | `pacemaker fence` | cuts a node off from shared disks, by persistent reservations |
-//! | `/usr/lib/ocf/resource.d/qctl/QuorumDisk` | `pacemaker quorum-disk` | takes a disk where a resource is to run |
-//! | `/etc/watchdog.d/fence_qctl_check` | `pacemaker check` | lets watchdog(8) reset a node that is cut off and alive |
+//! * `/usr/sbin/fence_qctl` (`pacemaker fence`) fences a node from shared disks with persistent
+//!   reservations.
+//! * `/usr/lib/ocf/resource.d/qctl/QuorumDisk` (`pacemaker quorum-disk`) takes a disk for the node
+//!   that runs the resource.
+//! * `/etc/watchdog.d/fence_qctl_check` (`pacemaker check`) lets watchdog(8) reset a node that is
+//!   fenced but still running.
 //!
-//! | file | what it is |
+//! | file | purpose |
 //! |---|---|
-//! | [`parameters`] | what Pacemaker says, by standard input or as options |
-//! | [`fence`] | what the fence agent does to one disk, and reads back |
-//! | [`note`] | which disks this node was let onto: how one that is cut off knows it |
+//! | [`parameters`] | the fence agent's parameters, from standard input or options |
+//! | [`fence`] | the fence agent's actions on a disk, and their verification |
+//! | [`note`] | records where this node was unfenced, so that it can detect being fenced |
 //! | [`quorum_disk`] | the resource agent |
-//! | [`import`] | a CIB as a configuration file |
-//! | [`metadata`] | what the agents say about themselves |
+//! | [`import`] | translates a CIB into a configuration file |
+//! | [`metadata`] | the agents' XML metadata |
 
 mod fence;
 mod import;
@@ -47,11 +48,11 @@ pub(crate) struct Args {
 
 #[derive(clap::Subcommand, Debug)]
 enum Verb {
-    /// Be the fence agent: options, or lines of NAME=VALUE on standard input
+    /// Run the fence agent, with options or NAME=VALUE lines on standard input
     Fence(parameters::Args),
-    /// Be the resource agent of a quorum disk; its parameters are in the environment
+    /// Run the quorum disk resource agent, with parameters from the environment
     QuorumDisk(quorum_disk::Args),
-    /// Be a test of watchdog(8): is this node cut off from a disk?
+    /// Check whether this node is fenced from a disk, as a watchdog(8) test
     Check(note::Args),
     /// Translate a CIB into a file for `qctl config apply`
     Import(import::Args),
@@ -69,7 +70,7 @@ impl Args {
     }
 }
 
-/// The verb that a link to this program stands for, in front of what it was given.
+/// Inserts the matching subcommand if the program was started through an agent's link.
 pub(crate) fn of_link(mut arguments: Vec<OsString>) -> Vec<OsString> {
     let name = arguments.first().map(Path::new).and_then(Path::file_name);
     let verb = match name.and_then(|name| name.to_str()) {
@@ -82,7 +83,7 @@ pub(crate) fn of_link(mut arguments: Vec<OsString>) -> Vec<OsString> {
     arguments
 }
 
-/// This node's name, as uname(1) prints it: what Pacemaker calls it unless it was told otherwise.
+/// Returns the host name as uname(1) prints it, which is Pacemaker's default node name.
 fn host_name() -> String {
     let name = nix::unistd::gethostname().unwrap_or_default();
     name.to_string_lossy().into_owned()

@@ -1,5 +1,5 @@
-//! Which disks this node was let onto since its boot: so a node that was cut off meanwhile knows it, also where the disk does
-//! not say whose a registration is.
+//! Records the disks on which this node has been unfenced since boot. The node can then detect that
+//! it was fenced, even if the disk does not report who owns a registration.
 
 use super::runtime_dir;
 use crate::Context;
@@ -14,10 +14,11 @@ use std::time::Duration;
 
 const START: &str = "unfenced-";
 
-/// watchdog(8) waits a minute for a test.
+/// Timeout for disk commands. watchdog(8) allows a minute for a test.
 const BOUND: Duration = Duration::from_secs(10);
 
-/// What a test answers for a node that is to be reset: ECONNRESET would be tried again, and any code of its own counts.
+/// The exit code that requests a reset. ECONNRESET would be retried, while any test-specific code
+/// counts as a failure.
 const CUT_OFF: Exit = Exit::Lost;
 
 /// A disk, and the key that this node has on it.
@@ -28,7 +29,7 @@ pub(super) struct Note {
     pub(super) key: Key,
 }
 
-/// The same, as it is kept.
+/// The serialized form of an `UnfenceRecord`.
 #[derive(Serialize, Deserialize)]
 struct Kept {
     disk: String,
@@ -36,7 +37,7 @@ struct Kept {
     key: u64,
 }
 
-/// The key that this path has registered, where the disk tells.
+/// Returns the key registered on `path`, if the disk reports it.
 pub(super) fn key_on(reading: &Reading, path: usize) -> Option<Key> {
     let mut entries = reading.entries();
     let mine = entries.find(|(_, own)| *own == Own::Path(path));
@@ -44,7 +45,7 @@ pub(super) fn key_on(reading: &Reading, path: usize) -> Option<Key> {
 }
 
 impl Note {
-    /// This node has this key on this disk.
+    /// Creates a record of this node's key on the session's disk.
     pub(super) fn of(session: &Session, key: Key) -> Self {
         let name = session.name().to_owned();
         Self {
@@ -58,7 +59,7 @@ impl Note {
         folder.join(format!("{START}{:016x}.json", fnv1a64(wwid.as_bytes())))
     }
 
-    /// Keeps it until the next boot.
+    /// Stores the record until the next boot.
     pub(super) fn write(&self, folder: &Path) -> Result<(), Failure> {
         let path = Self::path(folder, &self.wwid);
         let kept = Kept {
@@ -77,7 +78,7 @@ impl Note {
         })
     }
 
-    /// What is noted of this disk.
+    /// Loads the record for the session's disk.
     pub(super) fn read(folder: &Path, session: &Session) -> Option<Self> {
         let name = session.name().to_owned();
         let wwid = session.disk.identity.wwid.clone().unwrap_or(name);
@@ -93,7 +94,8 @@ impl Note {
         })
     }
 
-    /// Was this node removed from the disk? A path of it that is still registered, under whatever key, is enough to write.
+    /// Returns whether this node has been fenced. It can still write if any of its paths is
+    /// registered, under any key.
     pub(super) fn is_cut_off(&self, session: &Session, reading: &Reading) -> bool {
         let registered = session
             .working()
@@ -102,7 +104,7 @@ impl Note {
     }
 }
 
-/// `qctl pacemaker check`, as watchdog(8) calls its tests.
+/// `qctl pacemaker check`, with the arguments that watchdog(8) passes to a test.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
 A node that was fenced is cut off from its disks, and runs on. With this test
@@ -112,18 +114,18 @@ the watchdog resets it, and it comes back clean:
 Ends with 106 when this node is cut off from a disk that it was let onto since
 its boot, else with 0: a disk that does not answer is no proof of anything.")]
 pub(super) struct Args {
-    /// test, or repair with the code of the test: it repairs nothing, so that the node is reset
+    /// test or repair; repair does nothing, so that the node is reset
     #[arg(default_value = "test")]
     what: String,
-    /// The code that the test has ended with
+    /// The exit code of the test, for repair
     code: Option<u8>,
-    /// What the watchdog says besides
+    /// Further arguments from the watchdog
     #[arg(hide = true)]
     more: Vec<String>,
 }
 
 impl Args {
-    /// Tests.
+    /// Runs the watchdog test.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         if self.what == "repair" {
             return Ok(self.code.map_or(CUT_OFF, Exit::Command));

@@ -1,7 +1,8 @@
-//! What Pacemaker asks of the fence agent: lines of `NAME=VALUE` on standard input when there are no options.
+//! The fence agent's parameters. Without options, they are read from standard input as `NAME=VALUE`
+//! lines.
 //!
-//! Rules of the fence agents: `#` begins a comment, the first `=` ends the name, the last value of a name counts, and a name
-//! that the agent does not know is no error.
+//! As in other fence agents, `#` begins a comment, the first `=` ends the name, the last value
+//! wins, and unknown names are ignored.
 
 use crate::exit::Failure;
 use crate::hash::fnv1a64;
@@ -9,7 +10,7 @@ use crate::pacemaker::host_name;
 use scsi::reservation::Key;
 use std::io::{self, Read};
 
-/// Pacemaker sends some hundred bytes.
+/// Maximum input size. Pacemaker sends a few hundred bytes.
 const INPUT_BYTES_MAX: u64 = 64 * 1024;
 
 /// `qctl pacemaker fence`.
@@ -24,7 +25,7 @@ pub(super) struct Args {
     /// The disks, separated by commas or blanks; the same order on every node
     #[arg(short = 'd', long, value_name = "DISKS")]
     pub(super) devices: Option<String>,
-    /// The key of the node, in place of one that follows from the names
+    /// The node's key, instead of one derived from the cluster and node names
     #[arg(short = 'k', long, value_name = "KEY")]
     pub(super) key: Option<String>,
     /// The cluster's name; nodes of two clusters with one name would share their keys
@@ -36,7 +37,8 @@ pub(super) struct Args {
 }
 
 impl Args {
-    /// What was asked: of the options, or of standard input where there are none.
+    /// Returns the options if any were given, and otherwise reads the parameters from standard
+    /// input.
     pub(super) fn or_input(self) -> Result<Self, Failure> {
         if self != Self::default() {
             return Ok(self);
@@ -61,7 +63,7 @@ impl Args {
             match name {
                 "action" | "option" => args.action = value,
                 "plug" | "port" => args.plug = value,
-                // Sent beside the other one, which an administrator may have mapped.
+                // `plug` or `port` takes precedence, because an administrator may have mapped it.
                 "nodename" => args.plug = args.plug.or(value),
                 "devices" => args.devices = value,
                 "key" => args.key = value,
@@ -73,7 +75,7 @@ impl Args {
         args
     }
 
-    /// The disks, as this host names them.
+    /// Returns the disks under their names on this host.
     pub(super) fn disks(&self) -> Result<Vec<String>, Failure> {
         let text = self.devices.as_deref().unwrap_or_default();
         let names = text.split([',', ' ']).filter(|name| !name.is_empty());
@@ -88,7 +90,7 @@ impl Args {
         Ok(disks)
     }
 
-    /// The node that is asked about.
+    /// Returns the name of the target node.
     pub(super) fn node(&self) -> Result<&str, Failure> {
         self.plug.as_deref().ok_or_else(|| {
             Failure::usage(
@@ -98,7 +100,7 @@ impl Args {
         })
     }
 
-    /// The key of that node.
+    /// Returns the key of the target node.
     pub(super) fn node_key(&self) -> Result<Key, Failure> {
         match &self.key {
             Some(key) => key_of_text(key),
@@ -114,7 +116,7 @@ fn is_true(value: &str) -> bool {
     ["1", "yes", "on", "true"].contains(&value.to_ascii_lowercase().as_str())
 }
 
-/// Hexadecimal, with 0x or without, as the agents for SCSI have always read it.
+/// Parses a hexadecimal key with an optional `0x`, as other SCSI fence agents do.
 fn key_of_text(text: &str) -> Result<Key, Failure> {
     let digits = text.trim_start_matches("0x");
     let key = u64::from_str_radix(digits, 16).ok().and_then(Key::new);
@@ -126,14 +128,16 @@ fn key_of_text(text: &str) -> Result<Key, Failure> {
     })
 }
 
-/// Stable for ever, for a disk remembers it. The first byte tells it from the keys of arbiters.
+/// Derives a node's key. The formula must never change, because disks store the keys. The first
+/// byte distinguishes them from arbiter keys.
 fn key_of(cluster: &str, node: &str) -> Key {
     let hash = fnv1a64(format!("{cluster}\0{node}").as_bytes());
     let bits = 0xfe << 56 | hash >> 8;
     Key::new(bits).unwrap_or_else(|| unreachable!("its first byte is not zero"))
 }
 
-/// An emulated disk is seen through a nexus of this host's name where none is said: one line serves every node.
+/// Adds the host name as the nexus of an emulated disk that has none, so that all nodes can share
+/// one configuration.
 pub(super) fn of_this_host(disk: &str, host: &str) -> String {
     if !disk.starts_with("emu:") || disk.contains("nexus=") {
         return disk.to_owned();

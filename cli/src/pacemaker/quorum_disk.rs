@@ -1,8 +1,9 @@
-//! The resource agent: `qctl arbitrate` as a resource of a cluster manager, by the OCF contract.
+//! The OCF resource agent, which runs `qctl arbitrate` for a cluster manager.
 //!
 //! Invariants:
-//! * a start returns when the disk is this node's, and a stop when nothing of it is left;
-//! * the arbiter is a process of its own: the agent may be killed at any time, and the next one finds it.
+//! * `start` returns once this node owns the disk, and `stop` once the arbiter has exited.
+//! * The arbiter is a separate process, so the agent may be killed at any time and its next run
+//!   finds the arbiter.
 
 use super::{host_name, metadata, runtime_dir};
 use crate::Context;
@@ -19,7 +20,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// The codes of the OCF contract.
+/// OCF exit codes.
 const GENERIC: Exit = Exit::Command(1);
 const UNIMPLEMENTED: Exit = Exit::Command(3);
 const NOT_CONFIGURED: Exit = Exit::Command(6);
@@ -27,7 +28,7 @@ const NOT_RUNNING: Exit = Exit::Command(7);
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long a look at the disk may take.
+/// Timeout for reading the disk's state.
 const BOUND: Duration = Duration::from_secs(5);
 
 /// `qctl pacemaker quorum-disk`.
@@ -38,7 +39,7 @@ pub(super) struct Args {
 }
 
 impl Args {
-    /// Does what the cluster manager asks.
+    /// Runs the requested action.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.action.as_str() {
             "meta-data" => {
@@ -66,7 +67,7 @@ struct Resource {
     log: Option<String>,
     /// The cluster manager's number of this node.
     node: Option<u8>,
-    /// Where the process of the arbiter is noted.
+    /// The file that holds the arbiter's PID.
     pid_file: PathBuf,
 }
 
@@ -104,7 +105,7 @@ impl Resource {
         })
     }
 
-    /// The arbiter of this resource, if it runs.
+    /// Returns the PID of this resource's arbiter, if it is running.
     fn process(&self) -> Option<i32> {
         let pid: i32 = std::fs::read_to_string(&self.pid_file)
             .ok()?
@@ -113,7 +114,7 @@ impl Resource {
             .ok()?;
         let line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
         let mut words = line.split(|byte| *byte == 0);
-        // The number may be another process's by now.
+        // The PID may have been reused.
         words
             .any(|word| word == self.disk.as_bytes())
             .then_some(pid)
@@ -153,7 +154,7 @@ impl Resource {
                     "qctl disk show DISK   (who holds it)",
                 ));
             }
-            // The cluster manager says how long it may take.
+            // No deadline is needed: the cluster manager enforces the timeout.
             std::thread::sleep(LOOK_INTERVAL);
         }
     }
@@ -208,7 +209,7 @@ impl Resource {
         Ok(Exit::Done)
     }
 
-    /// The arbiter says that it owns the disk, and the disk says the same.
+    /// Checks that the arbiter reports ownership and that the disk confirms it.
     fn monitor(&self, context: &Context) -> Result<Exit, Failure> {
         let Some(presence) = self.process().and_then(Self::presence) else {
             return Ok(NOT_RUNNING);
@@ -217,7 +218,7 @@ impl Resource {
         if presence.state != "owner" {
             return Err(wrong(format!("{} is {}", self.disk, presence.state)));
         }
-        // Under SCSI-2 no disk says who has it.
+        // Under SCSI-2, a disk does not report its holder.
         let Some(key) = presence.key else {
             return Ok(Exit::Done);
         };
@@ -235,7 +236,7 @@ impl Resource {
     }
 }
 
-/// An emulated disk is seen through a nexus of this host's name where none is said.
+/// Adds this host's name as the nexus of an emulated disk that has none.
 fn with_nexus(disk: String) -> String {
     super::parameters::of_this_host(&disk, &host_name())
 }

@@ -1,4 +1,5 @@
-//! `qctl sim arbitration`: many random worlds from one seed, with every checker after every step.
+//! `qctl sim arbitration`: simulates many random worlds from one seed, and runs every checker after
+//! every step.
 
 use super::report::{Failed, Simulated};
 use crate::Context;
@@ -12,13 +13,13 @@ use scsi::logical_unit::Behaviour;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
-/// What the long run must reach.
+/// Minimum totals for `--long`.
 const LONG_SECONDS: u64 = 10_000_000;
 const LONG_CHANGES: u64 = 1_000_000;
 const LONG_FAULTS: u64 = 10_000_000;
 /// How often the long run must take each transition.
 const LONG_TRANSITIONS: u64 = 100;
-/// How often whoever watches hears of it.
+/// Interval between progress updates.
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
 
 /// `qctl sim arbitration`.
@@ -38,22 +39,22 @@ What may go wrong, and what may not: the top of
 quorum/sim/src/arbitration/faults.rs. Ends with 0, or with 36 when a property
 did not hold: then the seed of that very world is printed, with its timeline.")]
 pub(crate) struct Args {
-    /// The seed; a fresh one, which is printed, unless given
+    /// The seed; by default a random one is chosen and printed
     #[arg(long, value_name = "SEED")]
     seed: Option<u64>,
-    /// At most so many nodes contend, 2 to 5
+    /// Maximum number of contending nodes, 2 to 5
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(2..=i64::from(NODES_MAX)))]
     nodes: u8,
-    /// How many worlds
+    /// Number of worlds to simulate
     #[arg(long, value_name = "K", default_value_t = 200, conflicts_with = "long")]
     runs: u64,
-    /// Whose disk: standard, lio, tgt or hostile; all of them unless given
+    /// Disk behaviour: standard, lio, tgt or hostile; all by default
     #[arg(long, value_name = "B", value_parser = behaviour)]
     behaviour: Option<Behaviour>,
     /// The protocol: pr or scsi2; both unless given
     #[arg(long, value_parser = crate::named::mode())]
     mode: Option<Mode>,
-    /// As many worlds as the long run takes
+    /// Run until the totals of the long run are reached
     #[arg(long)]
     long: bool,
 }
@@ -66,9 +67,9 @@ fn behaviour(name: &str) -> Result<Behaviour, String> {
 }
 
 impl Args {
-    /// Simulates.
+    /// Runs the simulation.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        // Short enough to be typed.
+        // Keep the seed short enough to type.
         let seed = self
             .seed
             .unwrap_or_else(|| RandomState::new().hash_one("a fresh seed") >> 32);
@@ -122,7 +123,7 @@ impl Args {
             && counts.all_faults() >= LONG_FAULTS
     }
 
-    /// The transitions that were taken too seldom for the long run.
+    /// Lists the transitions that the long run took too rarely, or that are missing from the table.
     fn rare(&self, campaign: &Campaign) -> Vec<String> {
         let mut rare = Vec::new();
         for mode in [Mode::Persistent, Mode::Spc2] {

@@ -1,4 +1,5 @@
-//! `qctl sim cluster`: many whole clusters from one seed, with every checker after every step.
+//! `qctl sim cluster`: simulates many whole clusters from one seed, and runs every checker after
+//! every step.
 
 use crate::Context;
 use crate::clock;
@@ -15,13 +16,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-/// What the long run must reach.
+/// Minimum totals for `--long`.
 const LONG_SECONDS: u64 = 1_000_000;
 const LONG_CHANGES: u64 = 100_000;
 const LONG_FAILOVERS: u64 = 100_000;
 /// How often the long run must take each transition.
 const LONG_TRANSITIONS: u64 = 100;
-/// How often whoever watches hears of it.
+/// Interval between progress updates.
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
 
 /// `qctl sim cluster`.
@@ -43,19 +44,22 @@ Each cluster has 2 to 5 nodes, suffers for half a minute, and is then healed.
 Ends with 0, or with 36 when a property did not hold: then the command that
 repeats that very cluster is printed, with its timeline.")]
 pub(crate) struct Args {
-    /// The seed of the first cluster, and each next one has the next; a fresh one, which is printed, unless given
+    /// The first cluster's seed, incremented for each further one; by default a random one is
+    /// chosen and printed
     #[arg(long, value_name = "SEED")]
     seed: Option<u64>,
-    /// How many clusters; 20 unless given, or with --one-fault all of them
+    /// Number of clusters; by default 20, or all with --one-fault
     #[arg(long, value_name = "N", conflicts_with = "long")]
     runs: Option<u64>,
-    /// Two nodes, one group, and one fault: every kind of it, at every moment. A seed is the number of one of them
+    /// Try every single fault at every moment, with two nodes and one group. The seed is the number
+    /// of a case
     #[arg(long, conflicts_with = "long")]
     one_fault: bool,
-    /// The disk loses nothing that it has acknowledged. Without this it may, when its owner loses its power with it
+    /// Never lose acknowledged writes. By default the disk may lose them if it loses power together
+    /// with its owner
     #[arg(long, conflicts_with = "one_fault")]
     honest_disk: bool,
-    /// As many clusters as the long run takes
+    /// Run until the totals of the long run are reached
     #[arg(long)]
     long: bool,
 }
@@ -67,7 +71,7 @@ struct Failed {
     timeline: Vec<String>,
 }
 
-/// What was simulated.
+/// The results of a simulation.
 #[derive(Default)]
 struct Simulated {
     seed: u64,
@@ -78,14 +82,14 @@ struct Simulated {
     took: Duration,
     counts: BTreeMap<&'static str, u64>,
     failed: Option<Failed>,
-    /// Transitions that the long run took too seldom.
+    /// Transitions that the long run took too rarely.
     rare: Vec<String>,
 }
 
 impl Args {
-    /// Simulates.
+    /// Runs the simulation.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
-        // Short enough to be typed.
+        // Keep the seed short enough to type.
         let fresh = || RandomState::new().hash_one("a fresh seed") >> 32;
         let one_fault = self.one_fault;
         let (seed, runs) = if one_fault {
@@ -189,7 +193,7 @@ impl Simulated {
         faults.map(|(_, count)| count).sum()
     }
 
-    /// How often each excuse of the checkers was used, including those that never were.
+    /// Returns how often each checker exemption applied, including unused ones.
     fn excuses(&self) -> BTreeMap<&'static str, u64> {
         let excuses = cluster::excuses();
         excuses.map(|what| (what, self.count(what))).collect()

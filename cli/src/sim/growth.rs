@@ -1,4 +1,5 @@
-//! `qctl sim growth`: what a change, a join and a failover cost in larger and larger clusters, when nothing else goes wrong.
+//! `qctl sim growth`: measures how the cost of a change, a join and a failover scales with cluster
+//! size, without other faults.
 
 use crate::Context;
 use crate::exit::{Exit, Failure};
@@ -18,7 +19,7 @@ Examples:
 The shipped machines on a virtual clock, with the times of the profile default.
 Messages go from one node to one other.")]
 pub(crate) struct Args {
-    /// The sizes, with commas between them
+    /// Cluster sizes, separated by commas
     #[arg(long, value_name = "N,N", value_delimiter = ',', default_values_t = [2, 4, 8, 16],
           value_parser = clap::value_parser!(u8).range(2..=26))]
     nodes: Vec<u8>,
@@ -27,7 +28,7 @@ pub(crate) struct Args {
 struct Grown(Vec<Growth>);
 
 impl Args {
-    /// Measures.
+    /// Measures each cluster size.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let mut grown = Grown(Vec::new());
         for nodes in self.nodes {

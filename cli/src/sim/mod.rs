@@ -1,12 +1,13 @@
-//! `qctl sim`: the shipped machines on a virtual clock, and the waiting times that they live by. Touches no disk.
+//! `qctl sim`: runs the production state machines on a virtual clock, and computes their waiting
+//! times. No disk is accessed.
 //!
-//! | module | what it is |
+//! | module | purpose |
 //! |---|---|
-//! | [`arbitration`] | many random worlds from one seed, every checker on |
-//! | [`cluster`] | many whole clusters from one seed, every checker on |
-//! | [`growth`] | what a change, a join and a failover cost in larger and larger clusters |
-//! | [`report`] | what was counted, as text and as a document |
-//! | [`times`] | the waiting times for a profile or a takeover target, each inequality with its slack |
+//! | [`arbitration`] | simulates many random worlds from one seed, with all checkers |
+//! | [`cluster`] | simulates many whole clusters from one seed, with all checkers |
+//! | [`growth`] | the cost of a change, a join and a failover by cluster size |
+//! | [`report`] | the statistics, as text and JSON |
+//! | [`times`] | the waiting times for a profile or takeover target, and each inequality's slack |
 
 mod arbitration;
 mod cluster;
@@ -40,7 +41,7 @@ enum What {
 }
 
 impl Args {
-    /// Simulates, or solves.
+    /// Runs the subcommand.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.what {
             What::Arbitration(args) => args.run(context),

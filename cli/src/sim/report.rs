@@ -1,4 +1,4 @@
-//! What a simulation counted, as text and as a document.
+//! The statistics of an arbitration simulation, as text and JSON.
 
 use crate::output::{BAD, FAINT, GOOD, Report, STRONG};
 use quorum_core::arbitration::Mode;
@@ -29,7 +29,7 @@ impl Failed {
     }
 }
 
-/// What was simulated.
+/// The results of a simulation.
 pub(super) struct Simulated {
     pub(super) seed: u64,
     pub(super) nodes: u8,
@@ -37,10 +37,10 @@ pub(super) struct Simulated {
     pub(super) mode: Option<Mode>,
     pub(super) runs: u64,
     pub(super) counts: Counts,
-    /// In real time.
+    /// Elapsed real time.
     pub(super) took: Duration,
     pub(super) failed: Option<Failed>,
-    /// Transitions that the long run took too seldom.
+    /// Transitions that the long run took too rarely.
     pub(super) rare: Vec<String>,
 }
 
@@ -130,7 +130,7 @@ impl Report for Simulated {
                 "timeline": failed.timeline,
             })),
         });
-        // One more key above would pass the macro's recursion limit.
+        // One more key above would exceed the macro's recursion limit.
         document["excuses"] = json!(counts.excuses());
         document
     }

@@ -1,7 +1,7 @@
-//! `qctl sim times`: the waiting times that arbitration lives by, and why they are safe.
+//! `qctl sim times`: prints the waiting times of arbitration, and shows why they are safe.
 //!
-//! Its home is here, beside the simulator, and not under `arbitrate`: it reads no disk and takes nothing. `qctl
-//! arbitrate --takeover` comes to the very times that this prints for the same target.
+//! The command belongs under `sim` rather than `arbitrate` because it never reads or takes a disk.
+//! `qctl arbitrate --takeover` computes the same times for the same target.
 
 use crate::Context;
 use crate::exit::{Exit, Failure};
@@ -36,31 +36,31 @@ pub(crate) struct Args {
     /// The times of this profile: classic, default or fast
     #[arg(long, value_name = "NAME", conflicts_with = "takeover", value_parser = profile)]
     profile: Option<Profile>,
-    /// Solve for this: from the owner's death until the next owner may start anything
+    /// Target time from the owner's death until the next owner may start anything
     #[arg(long, value_name = "DURATION", value_parser = crate::args::positive_duration)]
     takeover: Option<Duration>,
     /// Allow for this round trip
     #[arg(long, value_name = "DURATION", requires = "takeover", value_parser = crate::args::positive_duration)]
     round_trip: Option<Duration>,
-    /// Allow for timers that come so late
+    /// Allow for timers that fire this late
     #[arg(long, value_name = "DURATION", requires = "takeover", value_parser = crate::args::duration)]
     lateness: Option<Duration>,
-    /// Allow for so long to stop what the disk cannot fence
+    /// Allow this long for stopping what the disk cannot fence
     #[arg(long, value_name = "DURATION", requires = "takeover", value_parser = crate::args::duration)]
     stop_time: Option<Duration>,
-    /// Allow for a target that a reset disturbs for so long
+    /// Allow this long for the target to recover from a reset
     #[arg(long, value_name = "DURATION", requires = "takeover", value_parser = crate::args::duration)]
     reset_recovery: Option<Duration>,
-    /// Allow for clocks whose rate is so many parts per million wrong
+    /// Allow for this clock drift, in parts per million
     #[arg(long, value_name = "PPM", requires = "takeover")]
     drift: Option<u32>,
-    /// Allow for so many nodes
+    /// Allow for this many nodes
     #[arg(long, value_name = "N", requires = "takeover")]
     nodes: Option<u32>,
-    /// Hold a measured round trip against them
+    /// Check the times against a measured round trip
     #[arg(long, value_name = "DURATION", value_parser = crate::args::duration)]
     measured_round_trip: Option<Duration>,
-    /// Hold a measured lateness of this host's timers against them
+    /// Check the times against the measured lateness of this host's timers
     #[arg(long, value_name = "DURATION", value_parser = crate::args::duration)]
     measured_lateness: Option<Duration>,
 }
@@ -73,7 +73,7 @@ fn profile(name: &str) -> Result<Profile, String> {
 }
 
 impl Args {
-    /// Solves, and prints.
+    /// Computes and prints the times.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let solved = self.solve()?;
         let page = Solved {
@@ -120,7 +120,7 @@ impl Args {
     }
 }
 
-/// The times, or a failure that says what stands in the way.
+/// Returns the times that satisfy `demand`, or a failure that explains why there are none.
 pub(crate) fn solve(demand: &Demand) -> Result<Times, Failure> {
     demand.solve().map_err(|why| {
         Failure::new(

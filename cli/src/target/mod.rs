@@ -1,4 +1,4 @@
-//! The noun `target`: an emulated shared disk for every machine.
+//! `qctl target`: an emulated shared disk that any machine can use.
 
 mod serve;
 
@@ -19,7 +19,7 @@ enum Verb {
 }
 
 impl Args {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.verb {
             Verb::Serve(args) => args.run(context),

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 /// The port that is assigned to iSCSI.
 const PORT: u16 = 3260;
 
-/// The target's name, where none is given. The domain is one that nobody can own (RFC 6762).
+/// The default target name. Its domain cannot be registered (RFC 6762).
 const NAME: &str = "iqn.2026-01.local.qctl:disk";
 
 /// `qctl target serve`.
@@ -43,7 +43,7 @@ Examples:
   qctl target serve --file q.img --size 64MiB --listen 192.0.2.1 \\
       --chap-file /etc/qctl/chap")]
 pub(crate) struct Args {
-    /// The file with the disk's blocks; made, sparse, if it is not there
+    /// The file with the disk's blocks; created as a sparse file if missing
     #[arg(long, value_name = "FILE")]
     file: PathBuf,
     /// The size of the disk, with its unit (64MiB, 1GiB); needed when the file is made
@@ -55,17 +55,18 @@ pub(crate) struct Args {
     /// The target's name
     #[arg(long, value_name = "NAME", default_value = NAME, value_parser = iqn)]
     iqn: String,
-    /// Whose behaviour the disk has: standard, lio, tgt or hostile; behind it, after commas, quirks of real arrays:
-    /// redirects, one-algorithm, ends-silent, standby, one-registration, preempt-spares
+    /// The disk's behaviour: standard, lio, tgt or hostile; optionally followed by comma-separated
+    /// quirks of real arrays: redirects, one-algorithm, ends-silent, standby, one-registration,
+    /// preempt-spares
     #[arg(long, value_name = "NAME", default_value = "standard", value_parser = crate::named::manners(manners), hide_possible_values = true)]
     behaviour: Manners,
-    /// What `hostile` draws its whims from
+    /// The seed for the random choices of `hostile`
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     seed: u64,
-    /// The unit's serial number; without it, one that follows from the file's path
+    /// The unit's serial number; by default derived from the file's path
     #[arg(long, value_name = "TEXT", value_parser = serial)]
     serial: Option<String>,
-    /// At real-time priority, if this host lets it: load on this host slows no real disk down
+    /// Use real-time priority if permitted, because host load would not slow down a real disk
     #[arg(long, hide = true)]
     urgent: bool,
     /// Let only this initiator in; may be repeated
@@ -83,14 +84,14 @@ fn iqn(text: &str) -> Result<String, String> {
     check_name(text).map(|()| text.to_owned())
 }
 
-/// How the disk behaves, and what surrounds it.
+/// The logical unit's behaviour and the target's quirks.
 #[derive(Clone, Debug)]
 struct Manners {
     unit: Behaviour,
     quirks: Vec<Quirk>,
 }
 
-/// A behaviour, quirks, or both; without a behaviour it is the standard one.
+/// Parses a behaviour, quirks, or both. The default behaviour is `standard`.
 fn manners(text: &str) -> Result<Manners, String> {
     let (unit, quirks) = match text.split_once(',') {
         _ if Quirk::from_name(text.split(',').next().unwrap_or(text)).is_some() => {
@@ -128,7 +129,7 @@ fn serial(text: &str) -> Result<String, String> {
     }
 }
 
-/// Two files are two disks, also for a host that sees both.
+/// Derives a serial number from the path, so that a host sees two files as different disks.
 fn serial_of(path: &Path) -> String {
     let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let hash = fnv1a64(path.as_os_str().as_encoded_bytes());
@@ -136,7 +137,7 @@ fn serial_of(path: &Path) -> String {
 }
 
 impl Args {
-    /// Serves until it is told to stop.
+    /// Serves the disk until SIGTERM or SIGINT.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let stop = stop_signals()?;
         crate::disk::opening::refuse_new_device(&self.file)?;
@@ -166,7 +167,8 @@ impl Args {
         }
         context.output.event(&listening)?;
         if self.urgent {
-            // Whoever asks for it says so, and what it could not have shows in the figures.
+            // Best effort: the caller reports that it asked for priority, and a failure shows in
+            // its measurements.
             let _best_effort = quorum::arbiter::make_thread_urgent();
         }
         server.serve(&stop).map_err(serve_failure)?;
@@ -188,7 +190,8 @@ impl Args {
     }
 }
 
-/// SIGTERM and SIGINT, as something to wait for. Comes before any thread.
+/// Blocks SIGTERM and SIGINT and returns a signalfd for them. Must be called before any thread is
+/// spawned.
 fn stop_signals() -> Result<SignalFd, Failure> {
     let mut signals = SigSet::empty();
     signals.add(Signal::SIGTERM);
@@ -252,7 +255,7 @@ fn serve_failure(error: ServeError) -> Failure {
     Failure::new(Exit::CannotOpen, error.to_string(), next)
 }
 
-/// What is served, and where.
+/// The event that reports the served disk and its addresses.
 struct Listening<'a> {
     addresses: Vec<SocketAddr>,
     args: &'a Args,

@@ -1,5 +1,5 @@
-//! What an arbiter is given that it must not believe: targets, disks, numbers and files. Refused or told, with what to do;
-//! never a win that is not proven.
+//! Untrusted input to an arbiter: targets, disks, numbers and files. Each problem is rejected or
+//! reported with advice, and never leads to an unproven win.
 
 use super::world::{Running, World};
 use crate::lateness::in_time;
@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use test_support::assert_safe;
 
 impl World {
-    /// The files in which this host keeps its serials.
+    /// Returns the files in which this host stores its serials.
     fn serial_files(&self) -> Vec<PathBuf> {
         let files = std::fs::read_dir(self.file("state")).unwrap();
         let files = files.map(|file| file.unwrap().path());
@@ -21,7 +21,7 @@ impl World {
         files.filter(is_mark).collect()
     }
 
-    /// Another host that was given node 1's number, over a nexus of its own.
+    /// Starts a second host that also uses node number 1, on a separate nexus.
     fn twin(&self) -> Running {
         let mut command = Command::new(env!("CARGO_BIN_EXE_qctl"));
         command
@@ -85,7 +85,7 @@ fn a_serial_file_that_is_restored_from_a_backup_or_lost_never_makes_an_old_key_a
             panic!("one disk, one node: {files:?}");
         };
         let backup = std::fs::read(file).unwrap();
-        // This one dies, and its key stays behind.
+        // This arbiter is killed and leaves its key behind.
         let mut killed = world.start(1, &[], &[]);
         let second = killed.until("held")["key"].clone();
         killed.signal(Signal::SIGKILL);
@@ -122,7 +122,7 @@ fn a_target_that_says_good_and_does_nothing_gives_no_win() {
         assert_eq!(code, Some(24), "{said}");
         assert!(said.contains("\"taken\""), "{said}");
         assert_eq!(world.registrations(), 0);
-        // Once, and then it tells the truth: who waits takes it in a further challenge.
+        // The target lies only once, so a waiting node wins the next challenge.
         for schedule in ["at 1 on PR-RESERVE: lie", "at 1 on REGISTER: lie"] {
             let mut again = world.start(1, &["--wait", &format!("--fault={schedule}")], &["true"]);
             again.until("held");
@@ -136,7 +136,7 @@ fn a_target_that_says_good_and_does_nothing_gives_no_win() {
 fn a_target_that_says_good_to_aptpl_and_does_not_keep_it_gives_no_win() {
     in_time(|| {
         let world = World::new();
-        // PTPL_A of REPORT CAPABILITIES reads 0, whatever REGISTER was answered.
+        // PTPL_A in REPORT CAPABILITIES reads 0, regardless of the response to REGISTER.
         let lies = "--fault=opcode 5e/02: clear 3/01";
         let mut refused = world.start(1, &["--mode=pr", lies], &["true"]);
         let (code, said) = refused.end();
@@ -145,7 +145,7 @@ fn a_target_that_says_good_to_aptpl_and_does_not_keep_it_gives_no_win() {
         assert!(said.contains("power loss"), "{said}");
         assert!(said.contains("--accept-no-aptpl"), "{said}");
         assert_eq!(world.registrations(), 0);
-        // On the operator's word, who knows what it weakens.
+        // The operator can explicitly accept the weaker guarantee.
         let mut accepted = world.start(1, &["--mode=pr", "--accept-no-aptpl", lies], &["true"]);
         accepted.until("held");
         assert_eq!(accepted.end().0, Some(0));

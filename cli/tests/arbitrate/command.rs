@@ -1,4 +1,4 @@
-//! The command that an owner runs, and the keeper that ends it: whatever happens to whom, nothing of the command outlasts
+//! The owner's command and its keeper. Whichever process fails, no part of the command may outlive
 //! ownership.
 
 use super::world::*;
@@ -8,10 +8,11 @@ use nix::unistd::Pid;
 use std::io::{Read, Write};
 use std::process::{Command, Stdio};
 
-/// Decades after any boot.
+/// A deadline decades after boot, in nanoseconds.
 const FAR_NS: u64 = 1 << 60;
 
-/// A shell line that runs for ever, with a grandchild that has left its session, group and parent.
+/// Returns a shell line that runs forever, with a grandchild detached from its session, process
+/// group and parent.
 fn tree(world: &World) -> String {
     let (child, deep) = (world.file("child"), world.file("deep"));
     let (child, deep) = (child.display(), deep.display());
@@ -78,7 +79,7 @@ fn asked_to_stop_between_held_and_owner_the_command_never_ran_and_the_disk_is_gi
         let mut first = world.start(1, &times, &[]);
         first.until("owner");
         first.signal(Signal::SIGKILL);
-        // A disk that was wrested from somebody is held for a while before it is owned.
+        // After preempting another node, the disk is held for the settle time before it is owned.
         let mut second = world.start(2, &times, &["sh", "-c", "exit 7"]);
         second.until("held");
         second.signal(Signal::SIGTERM);
@@ -179,7 +180,7 @@ fn when_the_keeper_is_killed_nothing_is_left_and_the_disk_is_released() {
     });
 }
 
-/// The keeper of a command: its parent.
+/// Returns the parent of `pid`, which for a command is its keeper.
 fn parent(pid: i32) -> i32 {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
     let parent = stat.rsplit_once(") ").unwrap().1.split(' ').nth(1).unwrap();
@@ -194,7 +195,7 @@ fn while_anything_of_a_command_lives_the_nexus_stays_locked_though_qctl_and_keep
         qctl.until("command-started");
         let (child, deep) = (world.number_in("child"), world.number_in("deep"));
         let keeper = parent(child);
-        // Stopped, it cannot end what its keeper leaves.
+        // Stop qctl so that it cannot kill the processes that the keeper leaves behind.
         qctl.signal(Signal::SIGSTOP);
         kill(Pid::from_raw(keeper), Signal::SIGKILL).unwrap();
         until_dead(child);
@@ -257,7 +258,7 @@ fn a_command_that_is_started_from_a_terminal_can_be_typed_into_and_is_not_suspen
         world.directory().display(),
         world.disk(1)
     );
-    // util-linux's `script` runs it on a terminal of its own.
+    // util-linux's `script` runs the command on a new terminal.
     let mut script = Command::new("script")
         .args(["--quiet", "--return", "--command", &qctl, "/dev/null"])
         .stdin(Stdio::piped())
@@ -274,11 +275,11 @@ fn a_command_that_is_started_from_a_terminal_can_be_typed_into_and_is_not_suspen
     assert_eq!(world.registrations(), 0);
 }
 
-/// A keeper with a socket, as qctl starts it.
+/// Runs a keeper over a socket, as qctl does, and returns its reports.
 fn keeper(until_ns: u64, orders: &str, line: &str) -> String {
     let (ours, theirs) = std::os::unix::net::UnixStream::pair().unwrap();
     (&ours).write_all(orders.as_bytes()).unwrap();
-    // Every command has a standard input: the socket is the keeper's.
+    // Pass the socket as standard input, a descriptor that every process has.
     let mut process = Command::new(env!("CARGO_BIN_EXE_qctl"))
         .args(["keep-command", "--channel=0"])
         .arg(format!("--until-ns={until_ns}"))
@@ -323,7 +324,7 @@ fn an_owner_that_was_stopped_has_lost_its_command_before_another_starts_and_ends
         let mut second = world.start(2, &["--wait"], &[]);
         second.until("waiting");
         first.signal(Signal::SIGSTOP);
-        // qctl itself cannot act now: its command ends all the same.
+        // qctl cannot act now, but its command is still terminated.
         until_dead(child);
         until_dead(deep);
         let new = second.until("owner")["key"].clone();
@@ -339,7 +340,7 @@ fn then_runs_at_ownership_and_is_tied_to_nothing() {
     in_time(|| {
         let world = World::new();
         let file = world.file("then");
-        // It must not hold the pipe that this test reads to its end.
+        // The command must close the pipe, because this test reads it until EOF.
         let line = format!("echo $$ > {}; exec sleep 1000 >&- 2>&-", file.display());
         let mut qctl = world.start(1, &["--then", &line], &[]);
         qctl.until("owner");
@@ -356,7 +357,7 @@ fn then_runs_at_ownership_and_is_tied_to_nothing() {
 fn a_command_that_cannot_be_started_gives_the_disk_back() {
     in_time(|| {
         let world = World::new();
-        // It looks like a program until it is started.
+        // The script passes the early check and fails only when executed.
         let script = world.file("script");
         test_support::write_script(&script, "#!/no/such/interpreter\n");
         let mut qctl = world.start(1, &[], &[script.to_str().unwrap()]);

@@ -1,4 +1,5 @@
-//! What the arbiters of a host tell others: where their events go, metrics, which disks they hold, and to whom one goes.
+//! The external interfaces of a host's arbiters: event output, metrics, the list of held disks, and
+//! hand-over.
 
 use super::world::{Running, World, until};
 use crate::lateness::{in_time, times};
@@ -9,7 +10,7 @@ use std::net::TcpStream;
 use std::process::{Command, Output, Stdio};
 
 impl World {
-    /// `qctl disk VERB` on this host.
+    /// Runs `qctl disk VERB` on this host.
     fn disk_verb(&self, arguments: &[&str]) -> Output {
         let mut qctl = Command::new(env!("CARGO_BIN_EXE_qctl"));
         qctl.args(["--json", "disk"]).args(arguments);
@@ -54,7 +55,7 @@ fn with_events_elsewhere_standard_output_is_the_commands() {
                 .unwrap()
                 .contains("\"event\":\"owner\"")
         );
-        // An error is said all the same.
+        // Errors are still printed.
         let mut qctl = world.qctl(1, &["--events=none"]);
         let output = qctl.args(["--", "no-such-program"]).output().unwrap();
         assert!(output.stdout.is_empty());
@@ -122,7 +123,7 @@ fn a_host_says_which_disks_it_holds_and_hands_one_over_to_the_node_that_is_named
         until("the owner's note", || {
             (document(&world.disk_verb(&["held"]))["disks"][0]["state"] == "owner").then_some(())
         });
-        // Nobody waits: nothing is stopped.
+        // No node is waiting, so the owner keeps running.
         let alone = world.disk_verb(&["hand-over", &disk, "--to=2"]);
         assert_eq!(alone.status.code(), Some(105));
         let mut next: Running = world.start(2, &["--wait", "--log=disk"], &[]);

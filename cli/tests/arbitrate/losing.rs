@@ -1,12 +1,12 @@
-//! A command that ends by itself on a disk that another has taken, before the owner's next round has noticed it: qctl says
-//! what is so, and not that the disk was given back.
+//! The command exits after another host has taken the disk, but before the owner's next round
+//! detects that. qctl must report a loss, not a release.
 
 use super::world::{Running, World};
 use crate::lateness::in_time;
 use std::path::Path;
 
-/// A shell line that takes the disk from its owner as another host would, and ends at once. A round of the owner may come
-/// in between and undo a step, so it tries until it has succeeded.
+/// Returns a shell line that takes the disk as another host would, then exits. It retries, because
+/// a round of the owner may undo a step.
 fn take_and_end(world: &World, steps: &[&str]) -> String {
     let disk = format!("'emu:{}?nexus=thief'", world.file("disk").display());
     let qctl = Path::new(env!("CARGO_BIN_EXE_qctl")).display().to_string();
@@ -26,7 +26,7 @@ fn ends_as_deposed(mut qctl: Running) {
     let code = qctl.until("ended")["code"].clone();
     test_support::assert_safe!(code != 5, "the loss went unnoticed: {:#?}", qctl.seen);
     assert_eq!(code, 106);
-    // A round may have noticed it while the command ended.
+    // A round may have detected the loss while the command was exiting.
     let seen = |event: &str| qctl.seen.iter().find(|seen| seen["event"] == event);
     assert!(seen("command-ended").is_some());
     assert_eq!(seen("stopped").unwrap()["reason"], "deposed");

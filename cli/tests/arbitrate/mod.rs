@@ -1,7 +1,7 @@
-//! `qctl arbitrate` and `qctl demo` as people run them: real processes over an emulated disk.
+//! End-to-end tests of `qctl arbitrate` and `qctl demo`, with real processes and an emulated disk.
 //!
-//! No test asserts a time: each waits for events, or for processes to be gone, and gives up only when
-//! nothing at all happens for a minute. A machine that is too late for an owner is told from a failure (see
+//! No test asserts a duration. Each waits for events or process exits, and gives up only after a
+//! minute without activity. An overloaded machine is distinguished from a real failure (see
 //! [`lateness`]).
 
 mod bad_input;
@@ -81,7 +81,8 @@ fn of_three_contenders_one_wins_and_the_others_end_with_24() {
             }
         }
         if owners > 1 {
-            // On a late machine, one may follow another. Then all but the last must stop.
+            // On an overloaded machine, one owner may succeed another. All but the last must then
+            // stop.
             until_safe("all owners but one to end", || {
                 let ended = contenders
                     .iter_mut()
@@ -103,7 +104,7 @@ fn another_clusters_disk_is_refused_with_113() {
         let mut ours = world.start(2, &["--cluster=ours"], &[]);
         assert_eq!(ours.until("stopped")["reason"], "refused");
         assert_eq!(ours.end().0, Some(113));
-        // Other times are another cluster too.
+        // Different timings also count as a different cluster.
         let mut slow = world.start(3, &["--cluster=theirs", "--profile=fast"], &[]);
         assert_eq!(slow.end().0, Some(113));
         assert_eq!(world.registrations(), 1);
@@ -164,7 +165,7 @@ fn the_service_manager_hears_of_readiness_at_ownership_only() {
         }
         assert!(heard[0].contains("STATUS=contending"), "{heard:?}");
         assert_eq!(qctl.end().0, Some(0));
-        // The command must not speak for us.
+        // The command must not be able to notify the service manager on behalf of qctl.
         assert_eq!(std::fs::read_to_string(said).unwrap().trim(), "socket=");
     });
 }
@@ -177,7 +178,7 @@ fn wrong_arguments_end_with_1_and_change_nothing() {
         &["--grace=5"],
         &["--profile=slow"],
         &["--then=x", "--watchdog-nowayout-ok"],
-        // Whole seconds do not fit into these times.
+        // A watchdog timeout in whole seconds does not fit this profile.
         &["--watchdog=/nonexistent", "--profile=fast"],
     ] {
         let output: Output = world.qctl(1, wrong).output().unwrap();
@@ -219,7 +220,7 @@ fn the_demo_passes_its_own_checks_and_leaves_nothing_behind() {
         let mut struck = Vec::new();
         for line in lines.lines() {
             let told: Value = serde_json::from_str(line).unwrap();
-            // The demo itself stops and kills owners: what those say afterwards is no news.
+            // The demo suspends and kills owners on purpose, so ignore their later events.
             if told["signal"].is_string() {
                 struck.push(told["node"].clone());
             } else if !struck.contains(&told["node"]) {
@@ -228,7 +229,8 @@ fn the_demo_passes_its_own_checks_and_leaves_nothing_behind() {
         }
         let code = demo.wait().unwrap().code();
         let last = lines.lines().last().unwrap();
-        // A play that lateness cut short also fails the checks of the steps that it never reached.
+        // A run that was cut short by lateness also fails the checks of the steps that it never
+        // reached.
         let is_only_cut_short =
             last.contains("the play came to its end") && !last.contains("held the disk before");
         test_support::assert_safe!(code == Some(0) || is_only_cut_short, "{lines}");
@@ -242,7 +244,7 @@ fn the_demo_passes_its_own_checks_and_leaves_nothing_behind() {
     });
 }
 
-/// Validates every document, and demands that these schemas, and no others, are there.
+/// Validates every document, and asserts that exactly the schemas in `names` occur.
 fn check(lines: &str, names: &[&str]) {
     let mut seen = Vec::new();
     for value in serde_json::Deserializer::from_str(lines).into_iter::<Value>() {

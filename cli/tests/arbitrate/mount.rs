@@ -1,5 +1,5 @@
-//! `qctl arbitrate --mount`: a file system that is the owner's alone. Needs root, a loop device and mke2fs; where they
-//! cannot be had it says so and passes.
+//! `qctl arbitrate --mount`: a file system that only the owner mounts. The tests need root, a loop
+//! device and mke2fs, and report a skip otherwise.
 
 use super::world::{Running, World, take_away, until};
 use crate::lateness::in_time;
@@ -15,7 +15,7 @@ use test_support::assert_safe;
 struct Volume {
     device: String,
     target: PathBuf,
-    /// Another test's namespace of mounts would be a copy of ours, with this mount in it.
+    /// Keeps other tests from creating a mount namespace, which would inherit this mount.
     _alone: File,
 }
 
@@ -54,7 +54,7 @@ impl Drop for Volume {
     }
 }
 
-/// Plays it with a world and a volume of its own.
+/// Runs `scenario` with a fresh world and volume.
 fn with_volume(scenario: impl Fn(&World, &Volume)) {
     in_time(|| {
         let world = World::new();
@@ -85,7 +85,7 @@ fn start(world: &World, volume: &Volume) -> Running {
     qctl
 }
 
-/// Starts an owner that is stopped at once, and ends as the command does.
+/// Starts an owner, stops it at once, and checks that it exits with the command's status.
 fn start_and_stop(world: &World, volume: &Volume) {
     let mut qctl = start(world, volume);
     qctl.signal(Signal::SIGTERM);
@@ -210,7 +210,7 @@ fn what_an_operator_has_unmounted_is_unmounted() {
     });
 }
 
-/// The arbiter gives the disk back by itself, while the file system is being mounted.
+/// The arbiter releases the disk automatically while the file system is being mounted.
 #[test]
 fn an_owner_without_the_watchdog_that_it_was_told_to_have_leaves_nothing_mounted() {
     with_volume(|world, volume| {

@@ -1,11 +1,11 @@
-//! The resource agent, as a cluster manager calls it: its contract, with a disk that is emulated.
+//! Tests the resource agent against the OCF contract, with an emulated disk.
 
 use super::world::{World, take_away, until};
 use crate::lateness::in_time;
 use std::process::{Command, Output};
 
 impl World {
-    /// The agent under its own name, on this node.
+    /// Runs the agent on `node` through its `QuorumDisk` link.
     fn agent(&self, node: u8, action: &str, disk: Option<&str>) -> Output {
         let link = self.file("QuorumDisk");
         if !link.exists() {

@@ -1,4 +1,5 @@
-//! `qctl arbitrate --log`: the owner claims an epoch, its command hears of it, and a clean stop parks.
+//! `qctl arbitrate --log`: the owner claims an epoch, passes it to its command, and parks on a
+//! clean stop.
 
 use super::world::{Running, World};
 use crate::lateness::in_time;
@@ -7,13 +8,13 @@ use serde_json::Value;
 use std::process::Command;
 
 impl World {
-    /// A log on the disk itself.
+    /// Creates a log on the disk itself.
     pub(super) fn create_log(&self, cluster: &str) {
         let name = format!("emu:{}?nexus=operator", self.file("disk").display());
         create(&[&name, "--cluster", cluster]);
     }
 
-    /// The same, for whatever cluster it is where none is named.
+    /// Creates a log on the disk with the default cluster name.
     pub(super) fn create_log_of_nobody_named(&self) {
         create(&[&format!(
             "emu:{}?nexus=operator",
@@ -21,7 +22,7 @@ impl World {
         )]);
     }
 
-    /// A log in a file.
+    /// Creates a log in a file and returns its path.
     pub(super) fn create_log_file(&self, cluster: &str) -> String {
         let path = self.file("log").display().to_string();
         create(&[&path, "--size", "1MiB", "--cluster", cluster]);
@@ -38,7 +39,7 @@ fn create(arguments: &[&str]) {
     assert!(created.status.success(), "{created:?}");
 }
 
-/// The epoch that was claimed on the way to ownership.
+/// Waits for ownership and returns the claimed epoch.
 fn epoch(qctl: &mut Running) -> Value {
     let epoch = qctl.until("log-claimed")["epoch"].clone();
     if !qctl.seen.iter().any(|event| event["event"] == "owner") {

@@ -1,9 +1,9 @@
-//! Slips of the pen: told before the disk is touched, and nothing is sent.
+//! Mistakes in arguments are reported before the disk is touched, and no command is sent.
 
 use super::world::World;
 use std::process::Output;
 
-/// Run with these arguments it ends with this code, says this, and has told of no event.
+/// Asserts that qctl exits with `code`, prints `expected` and emits no event.
 fn refused(world: &World, options: &[&str], command: &[&str], code: i32, says: &str) {
     let mut qctl = world.qctl(1, options);
     if !command.is_empty() {
@@ -42,7 +42,7 @@ fn a_command_that_cannot_be_started_costs_no_take() {
     );
     refused(&world, &[], &["--", &text], 126, "cannot be executed");
     refused(&world, &[], &["--"], 1, "no command behind --");
-    // Nobody has even looked at the disk.
+    // The disk was never even opened.
     assert!(!world.file("disk").exists());
 }
 

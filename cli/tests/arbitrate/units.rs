@@ -1,4 +1,4 @@
-//! The unit files that come with `qctl`, held to what people use them for.
+//! Checks that the shipped systemd units support their intended uses.
 
 use std::path::Path;
 
@@ -19,7 +19,7 @@ fn a_disk_that_comes_late_is_contended_for_all_the_same() {
     for name in ["qctl-arbitrate@.service", "qctl-run@.service"] {
         let unit = unit(name);
         let wanted_by = settings(&unit).find(|(setting, _)| *setting == "WantedBy");
-        // A target waits for the device for 90 s, and never starts the unit afterwards.
+        // A systemd target would wait 90 s for the device, and never start the unit after that.
         assert!(wanted_by.unwrap().1.ends_with(".device"), "{name}");
     }
 }

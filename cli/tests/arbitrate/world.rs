@@ -1,4 +1,5 @@
-//! A disk, the files of the hosts around it, and `qctl arbitrate` as a process whose events a test reads.
+//! The test fixture: a disk, the hosts' files, and `qctl arbitrate` processes whose events a test
+//! reads.
 
 use crate::folder::Folder;
 use crate::lateness::times;
@@ -6,7 +7,7 @@ pub(crate) use crate::running::{PATIENCE, Running, until};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// A disk and the files of the hosts around it.
+/// An emulated disk and the files of the hosts that share it.
 pub(crate) struct World(Folder);
 
 impl World {
@@ -26,7 +27,7 @@ impl World {
         format!("emu:{}?nexus=n{node}", self.file("disk").display())
     }
 
-    /// `qctl --json arbitrate OPTIONS DISK` on this node.
+    /// Builds the command `qctl --json arbitrate OPTIONS DISK` for `node`.
     pub(crate) fn qctl(&self, node: u8, options: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_qctl"));
         command
@@ -51,14 +52,14 @@ impl World {
         Running::of(qctl)
     }
 
-    /// Who is registered, as `qctl disk pr keys` of a stranger sees it.
+    /// Returns the number of registrations, as seen from an unrelated nexus.
     pub(crate) fn registrations(&self) -> usize {
         let name = format!("emu:{}?nexus=stranger", self.file("disk").display());
         let unit = scsi::emulated::look(&name, PATIENCE).unwrap();
         unit.persistent_state().registrations.len()
     }
 
-    /// A number that a process has written there.
+    /// Waits for a process to write a number to the file `name`, and returns it.
     pub(crate) fn number_in(&self, name: &str) -> i32 {
         let file = self.file(name);
         until("a process to say who it is", || {
@@ -67,7 +68,7 @@ impl World {
     }
 }
 
-/// Gone, or a zombie that nobody has waited for yet.
+/// Waits until the process is gone or is a zombie.
 pub(crate) fn until_dead(pid: i32) {
     crate::running::until_safe("a process to die", || {
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
@@ -80,7 +81,8 @@ pub(crate) fn is_alive(pid: i32) -> bool {
     Path::new(&format!("/proc/{pid}")).exists()
 }
 
-/// Somebody takes the owner's registration away. The owner's defence may remove the stranger's key first: then once more.
+/// Clears the owner's registration from another nexus. Retries if the defender removes that nexus's
+/// key first.
 pub(crate) fn take_away(world: &World) {
     const ATTENTION: i32 = 6;
     const CONFLICT: i32 = 24;

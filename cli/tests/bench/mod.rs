@@ -1,5 +1,5 @@
-//! `qctl bench` as people run it: what it prints follows its schema, the page stands alone, and a real disk is
-//! safe from it.
+//! End-to-end tests of `qctl bench`: the output matches its schema, the HTML page is
+//! self-contained, and real disks are protected.
 
 use crate::folder::Folder;
 use serde_json::Value;
@@ -16,7 +16,7 @@ impl Folder {
             .unwrap()
     }
 
-    /// Runs it to its end, which is a good one: every line that it printed.
+    /// Runs qctl, asserts success and returns the printed documents.
     fn lines(&self, args: &[&str]) -> Vec<Value> {
         let output = self.qctl(args);
         let said = String::from_utf8_lossy(&output.stderr);
@@ -42,7 +42,7 @@ fn documents(output: &Output) -> Vec<Value> {
     documents
 }
 
-/// The series of this name in an outcome.
+/// Returns the named series of an outcome.
 fn series<'a>(outcome: &'a Value, name: &str) -> &'a Value {
     let all = outcome["series"].as_array().unwrap();
     let found = all.iter().find(|series| series["name"] == name);
@@ -71,7 +71,7 @@ fn a_failover_is_measured_in_every_way_and_makes_a_page() {
     for cause in ["killed", "stopped", "cut off"] {
         let owner = series(outcome, &format!("owner {cause}: next owner"));
         assert_eq!(owner["summary"]["n"], 1);
-        // Percentiles of one sample would be its maximum under other names.
+        // With one sample, percentiles would only repeat the maximum.
         assert_eq!(owner["summary"]["p99"], Value::Null);
         let held = series(outcome, &format!("owner {cause}: next held"));
         let phases = &held["samples"][0]["phases"];
@@ -87,7 +87,8 @@ fn a_failover_is_measured_in_every_way_and_makes_a_page() {
     assert_eq!(outcome["peers"][0]["measured"], "stored");
     assert!(!outcome["peers"][0]["date"].is_null());
     let html = std::fs::read_to_string(&page).unwrap();
-    // The phases; of single samples there is no distribution, but of the timers' lateness there is.
+    // One chart shows the phases and one the timer lateness. Single samples get no distribution
+    // chart.
     assert_eq!(html.matches("<svg").count(), 2);
     assert!(!html.contains("src=") && !html.contains("href="));
     std::fs::remove_file(page).unwrap();
@@ -108,7 +109,8 @@ fn an_arbitration_counts_its_commands_and_what_its_defender_costs() {
     let outcome = lines.last().unwrap();
     let commands = series(outcome, "take: commands to held");
     assert!(commands["summary"]["max"].as_f64().unwrap() > 3.0);
-    // A service starts when the disk is owned and the log is claimed; of an owner that has parked nothing runs any more.
+    // A service starts once the disk is owned and the log is claimed. A parked owner no longer runs
+    // anything.
     for name in ["parked, and the next told", "parked"] {
         let held = series(outcome, &format!("{name}: next held"));
         let phases = &held["samples"][0]["phases"];
@@ -159,7 +161,7 @@ fn the_page_can_be_made_of_the_json_afterwards() {
 #[test]
 fn a_disk_that_is_not_emulated_wants_a_yes_and_nobody_on_it() {
     let folder = Folder::for_quorum_disks();
-    // For this bench a URL is a real disk, whoever serves it.
+    // The benchmark treats any URL as a real disk, even if qctl serves it.
     let file = format!("--file={}", folder.0.join("disk").display());
     let mut target = Command::new(env!("CARGO_BIN_EXE_qctl"))
         .args([

@@ -8,7 +8,7 @@ use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
-/// The host's own address, with the port of HTTPS.
+/// Returns the host's address with the HTTPS port.
 fn address(world: &World, host: &str) -> String {
     world.address(host).replace(":47000", ":3345")
 }
@@ -33,7 +33,7 @@ fn grant(world: &World, args: &[&str]) -> String {
     granted["token"].as_str().unwrap().to_owned()
 }
 
-/// A request that trusts only the certificate of this host.
+/// Builds a request that trusts only this host's certificate.
 fn request(world: &World, host: &str, path: &str) -> Command {
     let mut command = curl();
     command
@@ -98,7 +98,7 @@ fn a_token_does_what_its_right_covers_and_nothing_else() {
     );
     post(to(&boss, "/v1/config"), r#"{"entries":{"apps/x":"1"}}"#).with(200);
 
-    // One curl for each caller sends every request that the caller may not.
+    // For each caller, send all forbidden requests in one batch with curl.
     for (token, may) in [
         (None, None),
         (Some(&wall), Some(May::Look)),
@@ -265,7 +265,8 @@ fn a_browser_has_a_session_and_other_sites_and_long_requests_are_refused() {
     world.run("a", &["access", "revoke", "anna"]).done();
     send(&mut browser("/v1/status", &origin)).with(401);
 
-    // A node that starts without its disk may have missed a revocation: it shows what it knows, and changes nothing.
+    // A node that starts without its disk may have missed a revocation, so it serves reads but
+    // rejects changes.
     world.kill_host("a");
     world.silence_disk();
     let _service = world.serve("a");
@@ -288,7 +289,7 @@ fn a_named_certificate_is_shown_and_a_renewed_one_is_picked_up() {
         std::fs::copy(world.file(&format!("{issue}.key")), &key).unwrap();
         std::fs::copy(world.file(&format!("{issue}.crt")), &chain).unwrap();
     };
-    // The node issues the two certificates that the test then names.
+    // Have the node issue the two certificates that the test then configures.
     let [first, second] = ["first", "second"].map(|issue| {
         let made = fingerprint(&["open", "--host", &format!("{issue}.example")]);
         for ending in ["crt", "key"] {
@@ -311,7 +312,7 @@ fn a_named_certificate_is_shown_and_a_renewed_one_is_picked_up() {
     install("first");
     assert_eq!(fingerprint(&named), first);
     install("second");
-    // The file of the node's own certificate is the second one.
+    // `request` trusts the node's own certificate file, which now holds the second certificate.
     until("the renewed certificate", || {
         std::thread::sleep(std::time::Duration::from_millis(200));
         (send(&mut request(&world, "a", "/v1/status")).status == 401).then_some(())

@@ -1,4 +1,4 @@
-//! Events as people read them, and alerts that go to a URL.
+//! The text form of events, and alerts that are posted to a URL.
 
 use crate::world::{World, until};
 use serde_json::{Value, json};
@@ -8,7 +8,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-/// A chat server on the loopback: its URL, and what is posted to `/s3cret`. Other paths get 404.
+/// Starts a mock chat server on loopback. Returns its URL and a receiver for the bodies posted to
+/// `/s3cret`. Other paths get 404.
 fn chat() -> (String, Receiver<Value>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -127,7 +128,7 @@ fn a_failed_group_is_posted_once_to_the_url_in_a_file() {
     assert_eq!(tests["tests"].as_array().unwrap().len(), 2);
     assert_eq!([&next()["kind"], &next()["kind"]], ["test", "test"]);
 
-    // The owner gives this one up, which every node has in its journal.
+    // The owner gives up on this group, and every node records that in its journal.
     let created = world.typed("b", "group create web -- sh -c 'exit 69'");
     created.created_a_failing_group();
     let failed = next();
@@ -146,7 +147,8 @@ fn a_failed_group_is_posted_once_to_the_url_in_a_file() {
     });
     assert_eq!(text.matches("web has failed").count(), 1, "{text}");
 
-    // This one may not move, so only its node knows. A second post about web would come before it.
+    // This group cannot move, so only its node sees the failure. A duplicate post about web would
+    // arrive first.
     let ends = world.file("ends").display().to_string();
     let script = format!("until [ -e {ends} ]; do sleep 0.02; done; exit 1");
     world

@@ -1,9 +1,10 @@
-//! The cluster goes to another quorum disk while everything runs, and does without any by an operator's word.
+//! Moving a running cluster to another quorum disk, and running without one on the operator's
+//! confirmation.
 
 use crate::namespace::{inside, shell};
 use crate::world::{Target, World, until};
 
-/// Until the others have noticed.
+/// Kills `host` and waits until it is reported offline.
 fn kill(world: &World, host: &str) {
     world.kill_host(host);
     until("the others to miss it", || {
@@ -21,7 +22,7 @@ fn a_cluster_goes_to_another_disk_while_its_groups_run() {
     world.create_witness("a", "web").done();
     world.run("a", &["group", "move", "web", "b"]).done();
     let before = world.runs_on("web");
-    // This one does not hear of it.
+    // Node c misses the move.
     kill(&world, "c");
 
     let new = world.another_disk("new");
@@ -38,13 +39,13 @@ fn a_cluster_goes_to_another_disk_while_its_groups_run() {
     assert_eq!(world.runs_on("web"), before, "it runs on");
     world.run("a", &["config", "set", "apps/shop=open"]).done();
 
-    // Whoever was off comes back, and finds the others.
+    // The node that was down restarts and finds the others.
     world.run("c", &["cluster", "start"]).done();
     until("c to use the new disk", || {
         let status = world.run("c", &["status"]).document;
         (status["disk"]["name"] == new.disk.as_str()).then_some(())
     });
-    // The cluster lives by the new disk alone.
+    // The cluster depends only on the new disk.
     world.silence_disk();
     world.kill_host("a");
     until("another node to own the new disk", || {
@@ -86,7 +87,7 @@ fn a_disk_that_a_member_does_not_see_is_refused_with_its_name() {
             assert_eq!(present["changed"], false);
             let new = Target::serve(&world.file("new"), "10.8.0.254:0");
             shell("ip -n b link set san down");
-            // Who is not heard is not asked, and a busy machine may have stood still.
+            // Unreachable nodes are not queried, and a busy machine may have stalled.
             until("both to be members", || {
                 (world.run("a", &["status"]).code == 0).then_some(())
             });
@@ -96,7 +97,8 @@ fn a_disk_that_a_member_does_not_see_is_refused_with_its_name() {
     );
 }
 
-/// Wherever the owner dies on its way, the cluster goes on by one disk, with everything that it has acknowledged.
+/// At whichever step the owner dies, the cluster continues on one disk with all acknowledged
+/// changes.
 #[test]
 fn an_owner_that_dies_on_its_way_leaves_one_disk_that_counts() {
     for (number, step) in [
@@ -112,7 +114,8 @@ fn an_owner_that_dies_on_its_way_leaves_one_disk_that_counts() {
         let new = world.another_disk(&format!("new{number}"));
         let mut events = world.watch("a", &["events", "--follow"]);
         std::thread::scope(|scope| {
-            // It may be told that nobody owns the disk. The same command waits on for whoever does now.
+            // The command may fail because the disk has no owner. Repeating it waits for the new
+            // owner.
             scope.spawn(|| {
                 until("the cluster to go there", || {
                     let said = world.run("b", &["cluster", "disk", &new.disk]);
@@ -124,7 +127,7 @@ fn an_owner_that_dies_on_its_way_leaves_one_disk_that_counts() {
         });
         let set = ["config", "set", "apps/shop=closed"];
         world.run("b", &set).done();
-        // The other one finds its way there.
+        // The old owner finds the new disk.
         world.run("a", &["cluster", "start"]).done();
         let shop = world.run("a", &["config", "get", "apps/shop"]).done();
         assert_eq!(shop["values"]["apps/shop"], "closed", "{step}");
@@ -165,7 +168,7 @@ fn one_machine_does_without_the_disk_until_that_is_back() {
     });
     let shop = world.run("a", &["config", "get", "apps/shop"]).done();
     assert_eq!(shop["values"]["apps/shop"], "open");
-    // What has changed meanwhile is on the disk: whoever comes next finds it there.
+    // The changes made in the meantime are on the disk, where the next owner finds them.
     world.run("b", &["cluster", "start"]).done();
     world.kill_host("a");
     until("b to own the disk", || {

@@ -1,4 +1,4 @@
-//! Programs that know that they run in a cluster.
+//! Cluster-aware applications.
 
 use crate::world::{World, until};
 use nix::sys::signal::{Signal, kill};

@@ -1,9 +1,9 @@
-//! What cannot be is refused with its reason, and nothing is changed by it.
+//! Invalid requests are refused with a reason and change nothing.
 
 use crate::namespace::{inside, shell};
 use crate::world::World;
 
-/// The names of the cluster's nodes.
+/// Returns the names of the cluster's nodes.
 fn nodes(world: &World) -> Vec<String> {
     let nodes = world.run("a", &["node", "list"]).done();
     let nodes = nodes["nodes"].as_array().unwrap().iter();
@@ -34,7 +34,7 @@ fn nobody_joins_with_a_bad_token_a_taken_name_or_an_address_in_use() {
     world.join("b", "b", &old).refused(107, "too old");
     assert_eq!(nodes(&world), ["a"]);
 
-    // The machine that was refused may show the same token again, and nobody else.
+    // Only the machine that was refused may reuse the token.
     world.join("b", "b", &token).done();
     world
         .join("c", "c", &token)
@@ -48,7 +48,7 @@ fn a_machine_that_has_left_keeps_its_place_until_it_has_another_one() {
     world.run("b", &["node", "leave"]).done();
     world.join("b", "b", "").refused(1, "no token");
     world.join("b", "b", "hello").refused(1, "is no invitation");
-    // A good one that comes too late is refused by the cluster, when this machine is ready to be anybody's.
+    // An expired token is refused only by the cluster, after this machine has prepared to join.
     let old = world.invite("a", &["--for", "1ms"]);
     world.join("b", "b", &old).refused(107, "too old");
     let created = world.create("b", "beta");
@@ -79,7 +79,7 @@ fn a_new_machine_takes_the_place_of_a_dead_one_only_when_it_was_invited_to() {
     world.kill_host("b");
     let token = world.invite("a", &[]);
     world.join("c", "b", &token).refused(107, "--replaces b");
-    // Whoever was refused may show the same token again.
+    // A machine that was refused may retry with the same token.
     let token = world.invite("a", &["--replaces", "b"]);
     crate::world::until("the lease of the dead node to be over", || {
         (world.join("c", "b", &token).code == 0).then_some(())

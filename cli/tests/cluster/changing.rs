@@ -1,4 +1,4 @@
-//! A cluster is made, grows, and is changed.
+//! Creating, growing and changing a cluster.
 
 use crate::namespace::{inside, shell};
 use crate::world::{World, until};
@@ -31,7 +31,7 @@ fn machines_join_and_a_group_moves_between_them() {
     assert_eq!(plan["groups"][0]["to"], "a");
     let lease = plan["groups"][0]["after_ms"].as_u64().unwrap();
     assert!((2400..3000).contains(&lease), "{lease}");
-    // Whoever stops the cluster may switch the machines off then.
+    // Once `cluster stop` returns, it must be safe to power the machines off.
     world.run("a", &["cluster", "stop"]).done();
     let stopped = world.run("a", &["group", "show", "web"]).done();
     assert_eq!(stopped["groups"][0]["state"], "stopped");
@@ -109,7 +109,7 @@ fn what_had_failed_and_is_removed_leaves_the_rest_as_it_is() {
     let world = World::cluster(&["a"]);
     world.create_witness("a", "web").done();
     let add = ["resource", "add", "web.bad", "command"];
-    // With `notify` it is never online, however slowly the shell starts.
+    // With `notify` the resource never comes online, however slowly the shell starts.
     let add = [&add[..], &["command=sh -c 'exit 69'", "notify=yes"]].concat();
     assert_eq!(world.run("a", &add).code, 36);
     let instance = world.runs_on("web");

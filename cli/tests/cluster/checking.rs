@@ -3,7 +3,7 @@
 use crate::world::{Said, World, until};
 use serde_json::Value;
 
-/// What was found about this, good things and troubles.
+/// Returns all findings on a topic, good and bad.
 fn about<'a>(said: &'a Said, what: &str) -> Vec<&'a Value> {
     let findings = said.document["findings"].as_array().unwrap().iter();
     findings.filter(|one| one["about"] == what).collect()
@@ -16,7 +16,7 @@ fn a_check_looks_at_every_node_and_names_what_is_missing_where() {
         let said = world.run("b", &["cluster", "check"]);
         (about(&said, "networks")[0]["good"] == true).then_some(said)
     });
-    // How fast this machine's disk and timers are at the moment is no matter of this test.
+    // This test must not depend on the current speed of the machine's disk and timers.
     for what in ["nodes", "disk", "clocks", "versions", "programs"] {
         let found = about(&said, what);
         assert_eq!(found.len(), 1, "{:#}", said.document);
@@ -70,7 +70,7 @@ fn a_check_waits_for_a_node_that_is_about_to_be_heard() {
     });
     assert_eq!(about(&said, "networks")[0]["good"], true);
 
-    // Whoever has left is away because somebody wanted that.
+    // A node that has left is absent on purpose.
     world.run("b", &["node", "leave"]).done();
     let said = world.run("a", &["cluster", "check"]);
     assert_eq!(about(&said, "nodes")[0]["good"], true);

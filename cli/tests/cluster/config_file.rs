@@ -49,7 +49,7 @@ fn with(database: &Database, values: &[(&str, Value)]) -> Database {
     database.with(&values.iter().map(set).collect::<Vec<_>>())
 }
 
-/// A cluster with the node `a` and nothing else.
+/// Returns a database that contains only the node `a`.
 pub(crate) fn empty() -> Database {
     let values = [
         ("cluster/name", "alpha".into()),
@@ -100,7 +100,7 @@ fn keys(plan: &ConfigPlan) -> Vec<&str> {
     changes.map(|change| change.key.as_str()).collect()
 }
 
-/// The same with `web` on the node `a`.
+/// Returns `database` with `web` assigned to the node `a`.
 fn running(database: &Database) -> Database {
     let node = ("groups/web/node", "a".into());
     with(database, &[node, ("groups/web/assigned", "1.1".into())])
@@ -331,7 +331,7 @@ fn a_thousand_groups_are_applied_in_steps_that_are_each_valid() {
     let whole = plan(&empty(), &text).unwrap();
     assert!(whole.steps.len() > 1);
     assert_eq!(whole.plan.actions.len(), 1000);
-    // A run that has ended after its first steps is completed by the next one.
+    // An interrupted apply is completed by the next one.
     let mut part = whole.clone();
     part.steps.truncate(2);
     let resumed = applied(&carry_out(&empty(), part).unwrap(), &text);
@@ -340,7 +340,8 @@ fn a_thousand_groups_are_applied_in_steps_that_are_each_valid() {
     assert_eq!(plan(&database, &text).unwrap().steps, []);
 }
 
-/// What each key means, and its default. Which keys there are, and their values, come from the table of fields.
+/// The meaning and default of each key. The keys and their allowed values come from the table of
+/// fields.
 const MEANINGS: &[(&str, &str, &str)] = &[
     (
         "nodes/addresses",

@@ -20,7 +20,8 @@ fn actions(plan: &Value) -> Vec<&str> {
     actions.map(|one| one["text"].as_str().unwrap()).collect()
 }
 
-/// A group that writes into a file who runs it, as `World::create_witness` makes one.
+/// Returns the TOML for a group that logs its node and PID to a file, like
+/// `World::create_workload`.
 fn witness(world: &World, group: &str, settings: &str) -> String {
     format!(
         "\n[groups.{group}]\n{settings}\n[groups.{group}.resources.main]\nkind = \"command\"\n\
@@ -40,7 +41,7 @@ fn apply_shows_its_plan_and_stops_only_what_differs() {
         (&same["changed"], &same["changes"]),
         (&json!(false), &json!([]))
     );
-    // As PowerShell's `>` saves it.
+    // Encode the file as PowerShell's `>` does.
     let windows = format!("\u{feff}{}", file.replace('\n', "\r\n"));
     let windows: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
     assert_eq!(apply(&world, "a", windows, &[]).done()["changed"], false);
@@ -82,7 +83,7 @@ fn apply_shows_its_plan_and_stops_only_what_differs() {
         .refused(105, "no group");
     assert_eq!(apply(&world, "a", &edited, &[]).done()["changed"], false);
 
-    // The nodes are asked, as for `resource set`.
+    // The nodes run preflight checks, as for `resource set`.
     let lacking = edited.replacen("sh -c", "/no/such/program", 1);
     apply(&world, "a", lacking, &["--yes"]).refused(107, "/no/such/program");
     assert_eq!(world.instances("changed").len(), 2);
@@ -202,7 +203,8 @@ fn a_dry_run_prints_the_plan_and_changes_nothing() {
     );
 }
 
-/// The processor time in a process's `stat`: its own from field 14, that of its ended children from field 16.
+/// Returns CPU milliseconds from a process's `stat`. Pass field 14 for its own time, or 16 for that
+/// of its exited children.
 fn processor_ms(process: &str, field: usize) -> u64 {
     let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap();
     let fields = stat.rsplit_once(')').unwrap().1.split_whitespace();

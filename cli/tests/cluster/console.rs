@@ -1,4 +1,5 @@
-//! `qctl console` as an HTTP server: whom it admits, and what it passes on. `.ci/console-lab` drives the page itself.
+//! The HTTP server of `qctl console`: access control and request forwarding. `.ci/console-lab`
+//! tests the page itself.
 
 use crate::world::{Watch, World, until};
 use serde_json::{Value, json};
@@ -35,7 +36,7 @@ impl Console {
         status
     }
 
-    /// The status of the answer, and all of its text.
+    /// Sends a raw request, and returns the response's status and full text.
     fn send(&self, line: &str, host: &str, headers: &str, body: &str) -> (u16, String) {
         let mut stream = TcpStream::connect(&self.address).unwrap();
         let session = &self.session;
@@ -98,7 +99,7 @@ fn a_link_admits_one_browser_and_other_sites_are_refused() {
     }
     let form = "Content-Type: text/plain\r\n";
     assert_eq!(console.ask(stop, form, "{}").0, 415);
-    // None of these bytes is sent: the refusal does not wait for them.
+    // The body is never sent, so the refusal must not wait for it.
     let huge = format!("{JSON}Content-Length: 100000000\r\n");
     assert_eq!(console.send(stop, &own, &huge, "").0, 413);
     for path in [

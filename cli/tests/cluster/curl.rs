@@ -1,19 +1,18 @@
-//! Requests as a script sends them.
+//! Sends HTTP requests with curl, as a script would.
 
 use crate::world::World;
 use serde_json::Value;
 use std::process::Command;
 
-/// What has come back.
 #[derive(Debug)]
 pub(crate) struct Answered {
-    /// 0 when no answer has come.
+    /// The HTTP status, or 0 if there was no response.
     pub(crate) status: u16,
     pub(crate) text: String,
 }
 
 impl Answered {
-    /// The first document, of an answer with this status.
+    /// Asserts the status and returns the first JSON document.
     #[track_caller]
     pub(crate) fn with(&self, status: u16) -> Value {
         assert_eq!(self.status, status, "{}", self.text);
@@ -21,7 +20,7 @@ impl Answered {
     }
 }
 
-/// `curl`, without the settings of whoever runs the tests.
+/// Builds a `curl` command that ignores the user's configuration.
 pub(crate) fn curl() -> Command {
     let mut command = Command::new("curl");
     command.args(["--disable", "--silent", "--noproxy", "*"]);
@@ -38,7 +37,7 @@ pub(crate) fn send(command: &mut Command) -> Answered {
     Answered { status, text }
 }
 
-/// A request to the Unix socket of this host.
+/// Builds a request to the host's Unix socket.
 pub(crate) fn local(world: &World, host: &str, path: &str) -> Command {
     let mut command = curl();
     command

@@ -1,4 +1,4 @@
-//! A cluster ends, and leaves its disk free.
+//! Destroying a cluster frees its disk.
 
 use crate::world::{World, until};
 use serde_json::json;

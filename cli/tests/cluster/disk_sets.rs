@@ -88,7 +88,7 @@ fn a_node_that_was_off_during_three_replacements_finds_the_present_disks() {
     set(&world, "a", "closed");
     world.kill_host("a");
 
-    // All disks that it knows are there and undefended, and none of them counts.
+    // All disks that b knows are reachable and undefended, but none is still in the set.
     world.run("b", &["cluster", "start"]).done();
     until_owner(&world, "b");
     assert_eq!(shop(&world, "b"), "closed");
@@ -190,7 +190,7 @@ fn a_lost_majority_is_given_up_only_with_every_node_and_never_makes_a_second_clu
     });
     set(&world, "b", "closed");
 
-    // The old disks come back, and b goes on with the new one.
+    // The old disks return, but b keeps using the new one.
     let _back = [("second", &addresses[0]), ("third", &addresses[1])]
         .map(|(name, address)| Target::serve(&world.file(name), address));
     world.kill_host("a");
@@ -198,7 +198,8 @@ fn a_lost_majority_is_given_up_only_with_every_node_and_never_makes_a_second_clu
     assert_eq!(shop(&world, "b"), "closed");
     assert_eq!(disks(&world, "b")["list"][0]["disk"], new.disk.as_str());
 
-    // A loss of power takes the recovery out of its copy. It leaves the old disks alone until it hears the owner.
+    // A power loss drops the recovery from b's replica. b must not use the old disks while it waits
+    // to reach the owner.
     world.kill_host("b");
     std::fs::write(&copy_of_b, before).unwrap();
     let _service = world.serve("b");

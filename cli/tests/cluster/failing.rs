@@ -1,4 +1,4 @@
-//! What runs goes on, here or elsewhere, whatever dies.
+//! Groups keep running, on the same node or another, whichever component fails.
 
 use crate::namespace::{inside, shell};
 use crate::world::{World, until};
@@ -57,7 +57,7 @@ fn a_group_of_a_dead_node_runs_elsewhere_and_never_twice() {
     });
     let after = world.runs_on("web");
     assert!(after.starts_with("a "), "{after}");
-    // Each instance stands there once: none has written between the lines of another.
+    // Each instance appears once, so no two instances interleaved their writes.
     let mut instances = world.instances("web");
     let all = instances.len();
     instances.sort();
@@ -117,7 +117,7 @@ fn nobody_touches_a_group_while_the_whole_cluster_is_held() {
         (status["groups"][0]["state"] != "online").then_some(())
     });
     run(&["group", "start", "web"]).refused(107, "qctl cluster unhold");
-    // Nobody forgets that it is down when the service is another one.
+    // The restarted service still knows that the group is down.
     world.kill_service("a");
     run(&["cluster", "start"]).done();
     let status = run(&["status"]).document;
@@ -144,12 +144,12 @@ fn a_machine_that_is_off_makes_no_living_one_offline_when_the_disk_is_silent() {
         (seen(&world)["nodes"][2]["state"] == "offline").then_some(())
     });
     let _address = world.silence_disk();
-    // Without c nobody can prolong the leases, and they are over in a moment.
+    // Without c the leases cannot be extended, so they soon expire.
     until("the leases to be over", || {
         let seeks = |node| world.run(node, &["status"]).document["role"] == "seeking";
         (seeks("a") && seeks("b")).then_some(())
     });
-    // By then each has heard from the other that it has none.
+    // After this wait, each node knows that the other has no lease.
     sleep(Duration::from_secs(1));
     let status = seen(&world);
     let state = |node: usize| status["nodes"][node]["state"].as_str();

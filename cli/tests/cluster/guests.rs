@@ -1,4 +1,4 @@
-//! Memory on the command line, and guests as far as they need no libvirt. `.ci/guest-lab` runs real ones.
+//! Memory settings, and the guest features that need no libvirt. `.ci/guest-lab` runs real guests.
 
 use crate::configuring::apply;
 use crate::world::{World, until};

@@ -1,4 +1,4 @@
-//! The interface below `/v1`, held to its own description.
+//! Tests the `/v1` API against its OpenAPI description.
 
 use crate::curl::{Answered, local, send};
 use crate::world::{World, until};
@@ -11,7 +11,7 @@ fn get(world: &World, path: &str) -> Answered {
     send(&mut local(world, "a", path))
 }
 
-/// The schema at this place of the description, with what it refers to.
+/// Asserts that `document` matches `schema`, resolving references in `description`.
 #[track_caller]
 fn hold(description: &Value, schema: &Value, document: &Value, what: &str) {
     let whole = json!({ "allOf": [schema], "components": description["components"] });
@@ -23,7 +23,7 @@ fn hold(description: &Value, schema: &Value, document: &Value, what: &str) {
     assert!(errors.is_empty(), "{what}: {errors:?}\n{document}");
 }
 
-/// The least that a schema accepts, with names that the cluster of the test has.
+/// Builds a minimal value that matches `schema`, using names from the test cluster.
 fn sample(description: &Value, name: &str, schema: &Value) -> Value {
     if let Some(reference) = schema["$ref"].as_str() {
         return sample(
@@ -57,7 +57,7 @@ fn sample(description: &Value, name: &str, schema: &Value) -> Value {
     }
 }
 
-/// The first document of an answer: a stream may go on for ever.
+/// Returns only the first document of a response, because a stream may never end.
 fn first_line(world: &World, path: &str) -> Value {
     let mut curl = local(world, "a", path);
     let mut curl = curl
@@ -85,7 +85,7 @@ fn every_documented_request_is_understood_and_answered_as_described() {
         operations.extend(methods.map(|(method, operation)| (path, method, operation)));
     }
     assert_eq!(operations.len(), quorum::service::requests::ROUTES.len());
-    // Looks come before changes, and last the request that restarts the service.
+    // Send reads first, then changes, and finally the request that restarts the service.
     operations.sort_by_key(|(path, method, _)| (*path == "/v1/cluster/seat", *method));
     let (mut done, service) = (0, world.service("a").unwrap());
     for (form, method, operation) in operations {
@@ -121,7 +121,8 @@ fn every_documented_request_is_understood_and_answered_as_described() {
                 body["at_once"] = true.into();
             }
             match form.as_str() {
-                // These would end the cluster of the test; the owner reads them, and refuses.
+                // These requests would break the test cluster. With a stale condition, the owner
+                // parses and refuses them.
                 "/v1/nodes/{node}/leave" | "/v1/cluster/disk" | "/v1/cluster/disks" => {
                     body["if"] = "1.1".into();
                 }
@@ -156,7 +157,8 @@ fn every_documented_request_is_understood_and_answered_as_described() {
         assert!(!is_misread && answer.status < 500, "{what}: {answer:?}");
         done += usize::from(answer.status == 200);
     }
-    // While it restarts it has no socket by which the world would find it.
+    // Kill the service here: while it restarts, it has no socket through which `World` could find
+    // it.
     kill(service, Signal::SIGKILL).unwrap();
     assert!(done >= 20, "only {done} requests were carried out");
 }
@@ -242,7 +244,7 @@ fn a_cut_off_node_marks_its_reads_and_refuses_the_latest() {
     assert!(fresh.text.contains("qctl-position: "), "{fresh:?}");
     assert_eq!(read(&world, "&latest=perhaps").status, 400);
 
-    // b misses a change, and then every source from which it could learn of it.
+    // b misses a change, and then loses every source from which it could learn of it.
     world.kill_host("b");
     world.typed("a", "config set apps/n=2").done();
     world.kill_host("a");

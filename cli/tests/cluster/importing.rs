@@ -24,7 +24,8 @@ fn run(cib: &str) -> Value {
     document
 }
 
-/// The document, and the tables of its file behind those of the nodes `a`, `b` and `c`.
+/// Imports a CIB with the nodes `a`, `b` and `c`. Returns the document and the TOML tables that
+/// follow the nodes.
 fn import(resources: &str, constraints: &str, more: &str) -> (Value, String) {
     let document = run(&format!(
         r#"<cib><configuration><nodes><node id="1" uname="a"/><node id="2" uname="b"/><node id="3" uname="c"/></nodes>

@@ -1,4 +1,4 @@
-//! Types of resources that this program does not bring itself, in a group of a real cluster.
+//! Third-party resource types in a real cluster.
 
 use crate::world::{World, until};
 use std::path::Path;
@@ -103,7 +103,7 @@ fn an_agent_runs_in_a_group() {
     run(&["resource", "remove", "web.dummy"]).done();
     until("it to stop", || (!file.exists()).then_some(()));
 
-    // Without the parameter, the agent keeps its state in the folder of the simulated host.
+    // Without the parameter, the agent keeps its state in the simulated host's directory.
     run(&add).done();
     until_state(&world, "web.dummy", "online");
     assert!(

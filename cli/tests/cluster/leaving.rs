@@ -7,7 +7,7 @@ use std::io::Read;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-/// The change was made, and has not come true.
+/// Asserts that the change was committed but did not reach its goal.
 #[track_caller]
 fn came_to_nothing(said: &Said, message: &str) {
     let error = &said.document["error"];
@@ -16,7 +16,7 @@ fn came_to_nothing(said: &Said, message: &str) {
     assert_eq!((said.code, &error["outcome"]), (36, &"done".into()));
 }
 
-/// A group that runs on b, and on no other node.
+/// Creates a group that can run only on b.
 fn create_for_b(world: &World, group: &str) {
     let script = "test $QCTL_NODE = b && exec sleep 1000";
     let create = ["group", "create", group, "--prefer", "b", "--", "sh", "-c"];
@@ -24,7 +24,7 @@ fn create_for_b(world: &World, group: &str) {
     assert_eq!(created["result"], format!("{group} is online on b"));
 }
 
-/// A group on b that stops as soon as there is this file.
+/// Creates a group on b that finishes stopping only once the returned file exists.
 fn create_busy(world: &World, group: &str) -> PathBuf {
     let file = world.file("stop");
     let script = format!(
@@ -40,7 +40,7 @@ fn create_busy(world: &World, group: &str) -> PathBuf {
 fn a_move_that_ends_elsewhere_says_where_the_group_is_and_why() {
     let world = World::cluster(&["a", "b"]);
     create_for_b(&world, "web");
-    // Without a name the owner of the disk chooses the node.
+    // Without a node name, the owner chooses the destination.
     for to in [&["a"][..], &[]] {
         let moved = world.run("a", &[&["group", "move", "web"], to].concat());
         let why = "web is online on b, and not on a: service: it ended with status 1, on a";
@@ -92,7 +92,7 @@ fn a_pause_names_what_has_failed_elsewhere_and_stays() {
     let world = World::cluster(&["a", "b"]);
     create_for_b(&world, "local");
     assert_eq!(world.run("a", &["group", "move", "local", "a"]).code, 36);
-    // Whoever types `&& reboot` behind it must not get there.
+    // The command must fail, so that a following `&& reboot` does not run.
     let paused = world.run("a", &["node", "pause", "b"]);
     let message = &paused.document["error"]["message"];
     assert_eq!(*message, "nowhere else to go, and still on b: local");
@@ -111,7 +111,7 @@ fn a_machine_that_was_started_takes_part_and_names_what_is_not_online() {
     assert!(["member", "owner"].contains(&role.as_str().unwrap()));
 }
 
-/// The machine joins with the first command.
+/// Asserts that `host` joins on the first attempt.
 fn joins_at_once(world: &World, host: &str) {
     let token = world.invite("a", &[]);
     assert_eq!(world.join(host, host, &token).done()["node"], host);
@@ -119,7 +119,7 @@ fn joins_at_once(world: &World, host: &str) {
     assert!(world.runs_on("web").starts_with(host));
 }
 
-/// The machine joins as soon as its last lease is over.
+/// Retries joining `host` until its last lease has expired.
 fn joins_again(world: &World, host: &str) {
     let token = world.invite("a", &[]);
     let joined = until("the machine to be let in again", || {
@@ -135,7 +135,7 @@ fn joins_again(world: &World, host: &str) {
 fn a_node_that_left_says_so_and_takes_part_again_when_it_is_started() {
     let world = World::cluster(&["a", "b"]);
     world.create_witness("a", "web").done();
-    // The owner of the disk leaves: that is no failure of anybody.
+    // The owner leaves, which must not count as a failure.
     world.run("a", &["node", "leave"]).done();
     assert!(world.runs_on("web").starts_with("b "));
     until("the node to have left", || {
@@ -173,7 +173,7 @@ fn a_node_that_left_or_was_evicted_joins_again_with_a_new_invitation() {
     world.run("a", &["node", "evict", "b", "--yes"]).done();
     joins_at_once(&world, "b");
 
-    // One that was evicted while its service did not run hears of it from the others.
+    // A node that was evicted while its service was down learns that from the others.
     world.run("a", &["group", "move", "web", "a"]).done();
     world.kill_host("b");
     world.run("a", &["node", "evict", "b", "--yes"]).done();
@@ -189,7 +189,7 @@ fn a_machine_that_another_one_has_replaced_joins_as_a_node_of_its_own() {
         (world.join("c", "b", &token).code == 0).then_some(())
     });
 
-    // The old one has the number of b still, and hears by whom it was replaced.
+    // The old machine still has b's node number, and learns which machine replaced it.
     let token = world.invite("a", &[]);
     until("it to join anew", || {
         let start = world.run("b", &["cluster", "start"]);
@@ -199,7 +199,7 @@ fn a_machine_that_another_one_has_replaced_joins_as_a_node_of_its_own() {
             let addresses = listed.document["values"]["nodes/b/addresses"].clone();
             (addresses == world.address("c")).then_some(())
         });
-        // It may have had no time to write that down.
+        // The old machine may not have persisted that yet.
         world.kill_host("b");
         (world.join("b", "old", &token).code == 0).then_some(())
     });

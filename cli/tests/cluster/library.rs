@@ -1,4 +1,4 @@
-//! Programs that link the library found and join a cluster, and `qctl` operates it.
+//! Programs create and join a cluster through the library, and `qctl` operates it.
 
 #[path = "../../../quorum/examples/cluster_node.rs"]
 #[expect(dead_code, reason = "its `main` runs only in the example itself")]
@@ -16,7 +16,8 @@ use std::io::Write;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-/// Cargo builds no examples for a single test, so this binary starts itself with the example's arguments in here.
+/// The environment variable with the example's arguments. Cargo builds no examples for a single
+/// test, so this binary re-executes itself.
 const ARGUMENTS: &str = "QCTL_TEST_EXAMPLE";
 
 #[test]
@@ -91,7 +92,7 @@ fn founding_overwrites_neither_a_seat_nor_a_disk_in_use() {
     assert!(found(&beta).contains("is registered"), "{}", found(&beta));
 }
 
-/// An emulated disk, as this host reaches it.
+/// Returns the name of the emulated disk as seen from `host`.
 fn disk(world: &World, host: &str) -> String {
     format!("emu:{}?nexus={host}", world.file("emulated").display())
 }

@@ -1,7 +1,7 @@
-//! Clusters of real services on this machine: each node has folders and a loopback address of its own, and all share an
-//! emulated disk.
+//! Clusters of real services on one machine. Each node has its own directories and loopback
+//! address, and all share an emulated disk.
 //!
-//! No test asserts a time: each waits for a condition, and gives up only after a minute.
+//! No test asserts a duration. Each waits for a condition, and gives up only after a minute.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 

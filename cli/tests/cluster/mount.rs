@@ -1,4 +1,5 @@
-//! A file system that somebody outside its group uses. Without root, a loop device or mkfs.ext4 the test says so and passes.
+//! A file system that is in use by a process outside its group. The tests report a skip without
+//! root, a loop device or mkfs.ext4.
 
 use crate::world::{World, until};
 use nix::mount::{MsFlags, mount};
@@ -12,7 +13,8 @@ fn run(program: &str, arguments: &[&str]) -> Option<String> {
     output.status.success().then_some(said)
 }
 
-/// From now on this test has its mounts for itself. Those beside it start processes in namespaces of their own, which would keep them.
+/// Moves this test into a private mount namespace. Namespaces created by concurrent tests would
+/// otherwise keep its mounts alive.
 fn apart() {
     let nothing = None::<&str>;
     if unshare(CloneFlags::CLONE_NEWNS).is_ok() {
@@ -25,7 +27,7 @@ fn mounts() -> String {
     std::fs::read_to_string("/proc/thread-self/mounts").unwrap()
 }
 
-/// Detached when the file system is not mounted any more, however the test ends.
+/// A loop device that is detached once it is unmounted, even if the test fails.
 struct Loop(String);
 
 impl Drop for Loop {
@@ -34,7 +36,8 @@ impl Drop for Loop {
     }
 }
 
-/// The group `files` on a, with a file system that no disk guards. None where nothing can be mounted.
+/// Creates the group `files` on a, with an unfenced file system. Returns `None` if mounting is not
+/// possible here.
 fn create_files(world: &World, stop_s: u32) -> Option<Loop> {
     let image = world.file("image");
     File::create(&image).unwrap().set_len(16 << 20).unwrap();
@@ -57,7 +60,7 @@ fn create_files(world: &World, stop_s: u32) -> Option<Loop> {
     Some(device)
 }
 
-/// A process that the group knows nothing of, and that has the file system in use.
+/// Starts a process outside the group that keeps the file system busy.
 fn use_files(world: &World) -> Child {
     let mut user = Command::new("sh");
     user.args(["-c", "echo in; exec sleep 1000"])
@@ -93,7 +96,7 @@ fn a_mount_that_stays_busy_is_cleared_after_its_time_and_another_group_never_not
         let shown = run_on_a(&["group", "show", "files"]).done();
         (shown["groups"][0]["state"] == "stopped").then_some(())
     });
-    // It stands still when that is told, and is taken away then.
+    // The file system is frozen when the stop is reported, and unmounted afterwards.
     until("nothing to be mounted there", || {
         (!mounts().contains(at.to_str().unwrap())).then_some(())
     });
@@ -120,7 +123,7 @@ fn a_file_system_that_no_disk_guards_is_gone_from_one_node_before_the_next_one_m
             break;
         }
     }
-    // It has stopped only when nothing is mounted any more.
+    // The stop completes only once nothing is mounted.
     world.run("a", &["group", "stop", "files"]).done();
     assert!(!mounts().contains(world.file("srv").to_str().unwrap()));
 }

@@ -1,11 +1,11 @@
-//! A machine has a place in a cluster already: the same command again changes nothing, and another name or address leads nowhere
-//! but to the same place.
+//! Commands on a machine that already has a seat. Repeating a command changes nothing, and the node
+//! keeps its seat under a new name or address.
 
 use crate::namespace::{inside, shell};
 use crate::world::{World, until};
 use serde_json::Value;
 
-/// What `a` knows of this node.
+/// Returns the named node's entry in the node list of `a`.
 fn node(world: &World, name: &str) -> Option<Value> {
     let listed = world.run("a", &["node", "list"]).document;
     let mut nodes = listed["nodes"].as_array()?.iter();
@@ -32,12 +32,12 @@ fn what_is_typed_a_second_time_is_unchanged_and_anything_else_refused() {
 
     let token = world.invite("a", &[]);
     assert_eq!(world.join("b", "b", &token).done()["changed"], true);
-    // With the same invitation, or with a new one, as a playbook makes it.
+    // Join again with the same invitation, and with a new one as a playbook would.
     for token in [&token, &world.invite("a", &[])] {
         assert_eq!(world.join("b", "b", token).done()["changed"], false);
         world.join("b", "c", token).refused(107, "already, as b");
     }
-    // Nothing runs there at the moment: it does afterwards.
+    // If the service is down, joining again starts it.
     world.kill_host("b");
     assert_eq!(world.join("b", "b", &token).done()["changed"], false);
     until("both to be well", || {
@@ -83,7 +83,7 @@ fn a_machine_that_has_got_another_address_takes_part_from_there() {
         world.run("b", &start).done();
         is_at(22);
 
-        // An invitation brings it back as well, as the same node.
+        // An invitation also brings the machine back as the same node.
         readdress(22, 23);
         let [lan, heart] = addresses(23).map(|address| format!("--address={address}"));
         let joined = world.join_by("b", "b", &world.invite("a", &[]), &[lan, heart]);

@@ -1,13 +1,13 @@
-//! A test that runs again by itself in a network namespace, where it is root.
+//! Re-executes a single test as root in a new network namespace.
 
 use std::process::{Command, Output};
 
-/// Set in the process that is in the namespace.
+/// The environment variable that marks the process inside the namespace.
 const INSIDE: &str = "QCTL_TEST_INSIDE";
 
 const NAMESPACE: [&str; 4] = ["--user", "--map-root-user", "--net", "--mount"];
 
-/// Runs `body`, which is the test of this name, in a namespace without any network.
+/// Runs `body` in a namespace without any network. `test` must be the calling test's full name.
 pub(crate) fn inside(test: &str, body: impl FnOnce()) {
     if std::env::var_os(INSIDE).is_some() {
         return body();

@@ -1,6 +1,6 @@
-//! Clusters whose nodes have networks of their own: cables are pulled, and addresses lead elsewhere.
+//! Clusters with separate networks per node, to test link failures and address failover.
 //!
-//! Each test runs again by itself in a network namespace, and each node in one below that.
+//! Each test re-executes itself in a network namespace, and each node gets a nested one.
 
 use crate::namespace::{inside, shell};
 use crate::world::{World, until};
@@ -9,14 +9,14 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// Everything that a node is plugged into but the disk's network.
+/// All of a node's networks except the storage network.
 const NETWORKS: [&str; 2] = ["lan", "heart"];
 
 fn plug(host: &str, networks: &[&str], state: &str) {
     for network in networks {
         shell(&format!("ip link set {host}-{network} {state}"));
     }
-    // The kernel takes up to a second to pass a lost carrier on to programs.
+    // The kernel takes up to a second to report a lost carrier to user space.
     for network in networks.iter().filter(|_| state == "down") {
         let is_up = format!("ip -n {host} link show {network} | grep -q 'state UP'");
         shell(&format!("while {is_up}; do sleep 0.05; done"));
@@ -34,7 +34,8 @@ fn until_up(world: &World, name: &str) {
     });
 }
 
-/// Does a living machine have this address? No program listens at this port, and only a machine can say so.
+/// Returns whether a live machine has this address. Nothing listens on the port, so a live machine
+/// refuses the connection.
 fn answers(address: &str) -> bool {
     let address: SocketAddr = format!("{address}:9").parse().unwrap();
     let refused = TcpStream::connect_timeout(&address, Duration::from_secs(1));
@@ -51,7 +52,7 @@ fn an_address_leaves_a_node_without_its_cable_and_the_rest_stays_there() {
             until_up(&world, "lan");
             until_up(&world, "heart");
 
-            // Each network is for whom people say.
+            // The operator sets the purpose of each network.
             run(&["network", "set", "heart", "--for", "cluster"]).done();
             let wrong = ["group", "create", "web", "--address", "10.7.0.50/24"];
             run(&wrong).refused(107, "not for clients");
@@ -145,7 +146,7 @@ fn an_owner_that_no_client_reaches_gives_way() {
             });
             let other = if owner == "a" { "b" } else { "a" };
             world.run(&owner, &["group", "move", "web", &owner]);
-            // It defends the disk, and would do so for ever.
+            // The isolated owner can still defend the disk, and could do so indefinitely.
             plug(&owner, &NETWORKS, "down");
             until("the other node to own the disk", || {
                 let status = world.run(other, &["status"]).document;
@@ -179,7 +180,7 @@ fn a_node_that_is_cut_off_says_that_its_groups_stand_still() {
                 "{there:#}"
             );
             assert_eq!(there["resources"]["service"]["state"], "waiting");
-            // Its own cables are out, so it knows nothing of the other node.
+            // The node's own links are down, so it cannot know the other node's state.
             let status = until("the node to blame nobody else", || {
                 let status = world.run("b", &["status"]).document;
                 (status["nodes"][0]["state"] == "unknown").then_some(status)
@@ -191,7 +192,7 @@ fn a_node_that_is_cut_off_says_that_its_groups_stand_still() {
     );
 }
 
-/// Another machine may run the same, and this one would not hear it.
+/// Another machine might be running the same groups, and the isolated node could not detect that.
 #[test]
 fn a_machine_that_boots_without_a_link_starts_nothing_before_somebody_says_so() {
     inside(
@@ -204,7 +205,7 @@ fn a_machine_that_boots_without_a_link_starts_nothing_before_somebody_says_so() 
             world.kill_host("b");
             plug("a", &NETWORKS, "down");
             let instances = world.instances("web");
-            // With a link its group would run by then.
+            // With a link, the group would be running within this time.
             let start = world.run("a", &["cluster", "start", "--wait", "6s"]);
             assert_ne!(start.code, 0, "{:#}", start.document);
             let status = world.run("a", &["status"]).document;

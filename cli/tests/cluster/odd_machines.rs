@@ -1,11 +1,11 @@
-//! A machine that is not as it should be: a copy of another one, one with a clock of its own, one with a full disk. The cluster
-//! tells what is wrong and what to do, changes nothing, and loses nothing.
+//! Faulty machines: a clone, a wrong clock and a full disk. The cluster reports the problem and its
+//! remedy, and neither changes nor loses anything.
 
 use crate::world::{Said, World, until};
 use serde_json::Value;
 use std::path::Path;
 
-/// A folder with all that is in it.
+/// Copies a directory recursively.
 fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {
@@ -30,7 +30,7 @@ fn nobody_listens_to_a_copy_of_a_machine_and_its_service_runs_once() {
     for folder in ["etc", "state"] {
         copy(&world.file("b").join(folder), &world.file("c").join(folder));
     }
-    // It has got another address from its network, as such machines do.
+    // The clone has received a different address from its network, as is typical.
     let seat = world.file("c").join("state/seat.json");
     let text = std::fs::read_to_string(&seat).unwrap();
     let text = text.replace(&world.address("b"), &world.address("c"));
@@ -49,7 +49,7 @@ fn nobody_listens_to_a_copy_of_a_machine_and_its_service_runs_once() {
     assert_eq!(instances.iter().filter(|one| on_b(one)).count(), 1);
 }
 
-/// What was found about this.
+/// Returns the first finding on a topic.
 fn finding(said: &Said, what: &str) -> Value {
     let findings = said.document["findings"].as_array().unwrap().iter();
     let mut findings = findings.filter(|one| one["about"] == what);
@@ -74,7 +74,7 @@ fn clocks_that_are_years_apart_are_told_of_and_decide_nothing() {
     assert!((seconds.parse::<i64>().unwrap() - THREE_YEARS).abs() < 60);
     assert_eq!(found["next"], "timedatectl set-ntp true   (on both)");
 
-    // Changes have one order all the same, whichever of the two gives it, and a service moves.
+    // Changes are still totally ordered, whichever node is the owner, and groups still move.
     world.create_witness("b", "web").done();
     for (number, node) in ["b", "a", "b"].into_iter().enumerate() {
         world.run(node, &["group", "move", "web", node]);
@@ -109,7 +109,7 @@ fn a_node_with_a_full_disk_goes_on_and_has_everything_when_there_is_room_again()
     assert!(told.contains("make room there"), "{told}");
     let get = || world.run("b", &["config", "get", "apps/text"]).done();
     assert_eq!(get()["values"]["apps/text"], text);
-    // It is a node like any other.
+    // The node still works normally.
     world.create_witness("b", "web").done();
     world.run("a", &["group", "move", "web", "b"]);
     assert!(world.runs_on("web").starts_with("b "));

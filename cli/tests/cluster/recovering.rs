@@ -1,4 +1,4 @@
-//! After a catastrophe somebody says whose copy counts.
+//! Disaster recovery, in which the operator chooses the authoritative replica.
 
 use crate::world::{World, until};
 use std::os::unix::fs::FileExt;
@@ -59,7 +59,8 @@ fn a_cluster_whose_log_is_gone_goes_on_from_one_copy() {
         .unwrap();
     disk.write_all_at(&vec![0; 1 << 20], 4096).unwrap();
 
-    // The keys of the last owner are there still, and only people know that it does not come back.
+    // The last owner's keys are still registered, and only the operator knows that it will not
+    // return.
     run(&["cluster", "recover", "--yes"]).refused(107, "is registered on it");
     run(&["disk", "pr", "register", &world.disk, "--key", "0x1"]).done();
     run(&["disk", "pr", "clear", &world.disk, "--yes"]).done();
@@ -69,8 +70,8 @@ fn a_cluster_whose_log_is_gone_goes_on_from_one_copy() {
     assert_eq!(run(&shop).done()["values"]["apps/shop/open"], "yes");
     assert!(world.runs_on("web").starts_with("a "));
 
-    // The other one finds that its copy is of another history, and takes this one.
-    // What it asks for waits for that.
+    // Node b finds that its replica has a different history, and adopts the recovered one. Its
+    // requests wait until then.
     world.run("b", &["cluster", "start"]).done();
     until("both to be well", || {
         (world.run("b", &["status"]).code == 0).then_some(())
@@ -80,13 +81,13 @@ fn a_cluster_whose_log_is_gone_goes_on_from_one_copy() {
     assert_eq!(there["values"]["apps/shop/open"], "no");
 }
 
-/// Somebody has put an older copy of the quorum disk in its place while every machine was off.
+/// The quorum disk is restored from an older backup while every machine is off.
 #[test]
 fn a_quorum_disk_that_was_put_back_undoes_no_change() {
     let mut world = World::cluster(&["a", "b"]);
     let run = |world: &World, args: &[&str]| world.run("a", args);
     world.create_witness("a", "web").done();
-    // What the disk keeps through a loss of power is in files beside it.
+    // The disk's persistent state is in files next to its image.
     let files = || {
         let folder = world.file("disk").parent().unwrap().to_owned();
         let entries = std::fs::read_dir(folder).unwrap().map_while(Result::ok);
@@ -101,7 +102,7 @@ fn a_quorum_disk_that_was_put_back_undoes_no_change() {
         .collect();
     run(&world, &["group", "stop", "web"]).done();
     run(&world, &["config", "set", "apps/shop/open=yes"]).done();
-    // A node that starts again gets what it lacks, and no records from before that.
+    // A restarted node receives only the records that it lacks, and no earlier ones.
     for host in ["b", "a"] {
         world.kill_host(host);
         world.run(host, &["cluster", "start"]).done();
@@ -124,7 +125,7 @@ fn a_quorum_disk_that_was_put_back_undoes_no_change() {
     assert_eq!(world.instances("web"), instances, "it has run again");
 }
 
-/// An empty disk is taken without a question, so the help must not promise one.
+/// An empty disk is used without confirmation, so the help must not promise one.
 #[test]
 fn the_help_for_another_disk_says_when_yes_is_needed() {
     let mut qctl = std::process::Command::new(env!("CARGO_BIN_EXE_qctl"));

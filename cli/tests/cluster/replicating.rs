@@ -1,4 +1,4 @@
-//! A replicated type of the user's own, in a real cluster.
+//! A user-defined replicated resource type in a real cluster.
 
 use crate::world::{World, until};
 use serde_json::Value;

@@ -3,7 +3,7 @@
 use crate::world::{World, until};
 use serde_json::json;
 
-/// A command that writes into a file when it starts and when it is told to stop.
+/// Returns a command that logs to a file when it starts and when it receives SIGTERM.
 fn noted(world: &World, name: &str) -> String {
     let notes = world.file("notes").display().to_string();
     let script = format!(
@@ -18,7 +18,7 @@ fn notes(world: &World) -> Vec<String> {
     text.lines().map(str::to_owned).collect()
 }
 
-/// The start time and the id of that command's process, which order it among the others.
+/// Returns the start time and PID of the named command, which give its start order.
 fn birth(world: &World, name: &str) -> [u64; 2] {
     let stat = std::fs::read_to_string(world.file(&format!("notes.{name}"))).unwrap();
     [21, 0].map(|field| stat.split(' ').nth(field).unwrap().parse().unwrap())
@@ -73,7 +73,7 @@ fn resources_start_and_stop_in_the_order_of_their_needs() {
     );
     assert!(birth(&world, "service") < birth(&world, "cache"));
 
-    // Whoever needs a resource stops with it, and waits for it.
+    // Dependents stop with a resource, and wait for it to start again.
     run(&["resource", "stop", "web.service"]).done();
     until_notes(&world, 8);
     assert_eq!(notes(&world)[6..], ["-cache", "-service"]);
@@ -107,7 +107,8 @@ fn what_fails_starts_again_on_the_spot_and_then_elsewhere() {
     run(&["config", "set", &program, events, word]).done();
     run(&["config", "set", "alerts/log/events=node-lots"]).refused(1, "node-lost");
 
-    // One that fails everywhere but on b, and one that says at once that it cannot run elsewhere.
+    // Both groups run only on b. Elsewhere, web fails, and db reports at once that it cannot run
+    // there.
     for (group, status, tries_on_a) in [("web", "1", 4), ("db", "69", 1)] {
         let tries = world.file(group);
         let script = format!(
@@ -134,11 +135,11 @@ fn what_fails_starts_again_on_the_spot_and_then_elsewhere() {
     until("the alert of the failure", || {
         let heard = std::fs::read_to_string(&heard).ok()?;
         let told = |line: &str| heard.lines().any(|one| one == line);
-        // It ends at once, perhaps before it was seen to run.
+        // The command exits at once, possibly before it was seen running.
         let failed = ["start", "monitor"].map(|task| format!("resource web.service a {task} anna"));
         let failed = failed.iter().any(|line| told(line));
         let started = told("resource web.service b start anna");
-        // The one that gives orders tells of changes, and no other node.
+        // Only the owner sends alerts for changes.
         let changed = told("cluster  a  changed") && !told("cluster  b  changed");
         (failed && started && changed).then_some(())
     });
@@ -157,14 +158,14 @@ fn a_resource_that_may_stay_failed_leaves_its_group_where_it_is() {
     world.create_witness("a", "web").done();
     let instance = world.runs_on("web");
     let add = ["resource", "add", "web.extra", "command", "command=false"];
-    // It may be told as done while the command has yet to end.
+    // The change may be reported as complete before the command exits.
     let _added = run(&[&add[..], &["restart=never"]].concat());
     let problem = "web is online on a, but extra has failed: it ended with status 1";
     until("the failure to show", || {
         let status = run(&["status"]);
         (status.code == 36 && status.document["problems"] == json!([problem])).then_some(())
     });
-    // Another command starts it again, and leaves the rest alone.
+    // Changing the command restarts this resource and no other.
     run(&["resource", "set", "web.extra", "command=sleep 1000"]).done();
     until_online(&world, "web.extra");
     assert_eq!(run(&["status"]).code, 0);
@@ -201,7 +202,7 @@ fn a_service_that_flaps_has_failed_in_the_end_and_another_group_never_notices() 
     let instance = world.runs_on("web");
     let starts = world.file("starts");
     let script = format!("echo $QCTL_NODE >>{}; sleep 0.5; exit 1", starts.display());
-    // It may be told as done while the service has yet to fall.
+    // The change may be reported as complete before the service fails.
     let _created = run(&[
         "group", "create", "flap", "--prefer", "a", "--", "sh", "-c", &script,
     ]);
@@ -212,7 +213,7 @@ fn a_service_that_flaps_has_failed_in_the_end_and_another_group_never_notices() 
             .then_some(shown)
     });
     assert_eq!(shown["state"], "failed");
-    // Three more starts on the spot, and the same on the other node.
+    // Three restarts on the first node, and then the same on the other.
     let starts = std::fs::read_to_string(&starts).unwrap();
     assert_eq!(starts, "a\n".repeat(4) + &"b\n".repeat(4));
     assert_eq!(world.runs_on("web"), instance);
@@ -314,7 +315,7 @@ fn files_of_a_program_travel_with_its_resource() {
         (run(&kept).code == 0).then_some(())
     });
 
-    // What is too much does not travel, and every node says so.
+    // Oversized files are not replicated, and every node reports that.
     let large = world.file("large");
     std::fs::write(&large, vec![0; 200 * 1024]).unwrap();
     let large = large.display().to_string();
@@ -328,7 +329,7 @@ fn files_of_a_program_travel_with_its_resource() {
     run(&["resource", "unfollow", "web.service", &large]).done();
     until("it to say no more", || says(""));
 
-    // Both nodes are this machine: without its files it is like the other one.
+    // Both nodes share this machine, so deleting the files simulates the other node.
     let other = if world.runs_on("web").starts_with("a ") {
         "only=b"
     } else {

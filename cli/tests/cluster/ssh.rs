@@ -8,7 +8,7 @@ use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-/// An sshd with keys of its own. Every name leads to it.
+/// An sshd with its own keys. The client configuration maps every host name to it.
 pub(crate) struct Sshd {
     process: Child,
     client_settings: PathBuf,
@@ -26,7 +26,7 @@ impl Sshd {
             assert!(keygen.status().unwrap().success());
         }
         if nix::unistd::geteuid().is_root() {
-            // Its unit makes this folder, where systemd runs.
+            // Under systemd, sshd's unit would create this directory.
             fs::create_dir_all("/run/sshd").unwrap();
         }
         let address = TcpListener::bind("127.0.0.1:0")
@@ -60,12 +60,12 @@ impl Sshd {
         sshd
     }
 
-    /// The value of `QCTL_SSH_COMMAND`.
+    /// Returns the value for `QCTL_SSH_COMMAND`.
     pub(crate) fn command(&self) -> String {
         format!("ssh -F {}", self.client_settings.display())
     }
 
-    /// `qctl --ssh HOST` on a laptop.
+    /// Builds the command `qctl --ssh HOST`, as run from a workstation.
     fn qctl(&self, world: &World, host: &str, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_qctl"));
         command.args(["--json", "--ssh", host]).args(args);
@@ -113,7 +113,7 @@ fn commands_reach_a_node_through_ssh_and_ssh_ends_with_them() {
         "{none}"
     );
 
-    // The socket of the service is within reach here, and is not used without ssh.
+    // The service's socket is reachable locally, but must not be used when ssh fails.
     let unreachable = sshd.qctl(&world, "a", &["status"]);
     drop(sshd);
     let (code, failed) = run(unreachable);

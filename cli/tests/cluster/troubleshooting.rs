@@ -1,4 +1,4 @@
-//! What helps when something is wrong: output of failed commands, warnings, and the report for support.
+//! Troubleshooting aids: the output of failed commands, warnings, and the support report.
 
 use crate::namespace::inside;
 use crate::world::{World, until};
@@ -55,7 +55,7 @@ fn the_last_lines_of_a_failed_command_are_shown_to_root_on_every_node() {
         test_support::skip("the part about another user needs root");
     }
 
-    // A group of the same name has not failed yet.
+    // A new group with the same name does not inherit the failure.
     world.typed("a", "group delete web --yes").done();
     world
         .typed(

@@ -1,16 +1,16 @@
-//! Commands as people type them, and the text that they read.
+//! Helpers that run a command line as an operator would type it.
 
 use crate::world::{Said, World};
 use std::process::{Command, Stdio};
 
 impl World {
-    /// `qctl --json` with the words of this line.
+    /// Runs `qctl --json` with the arguments in `line`.
     pub(crate) fn typed(&self, host: &str, line: &str) -> Said {
         let words = shlex::split(line).unwrap();
         self.run(host, &words.iter().map(String::as_str).collect::<Vec<_>>())
     }
 
-    /// The same without `--json`, for somebody whose clock is 5:45 ahead of UTC.
+    /// Builds the command without `--json`, in the time zone UTC+5:45.
     pub(crate) fn for_people(&self, host: &str, line: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_qctl"));
         command
@@ -22,7 +22,7 @@ impl World {
         command
     }
 
-    /// What that prints on standard output.
+    /// Runs `line` without `--json` and returns its standard output.
     pub(crate) fn text(&self, host: &str, line: &str) -> String {
         String::from_utf8(self.for_people(host, line).output().unwrap().stdout).unwrap()
     }

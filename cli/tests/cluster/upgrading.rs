@@ -1,9 +1,10 @@
-//! Protocol levels and `cluster upgrade`. `.ci/mixed-lab` plays the same with a released program.
+//! Protocol levels and `cluster upgrade`. `.ci/mixed-lab` runs the same scenarios with a released
+//! binary.
 
 use crate::world::{World, until};
 use serde_json::{Value, json};
 
-/// The nodes a and b, at level 1.
+/// Creates a cluster of the nodes a and b at level 1.
 fn old_cluster() -> World {
     let world = World::new();
     let address = format!("--address={}", world.address("a"));

@@ -1,12 +1,12 @@
 //! A virtual server: an address and a command that move together.
 //!
-//! The test runs again by itself in a network namespace, where it is root. All nodes are in that one.
+//! Each test re-executes itself as root in a network namespace, which all its nodes share.
 
 use crate::namespace::{inside, shell};
 use crate::world::{World, until};
 use nix::sys::signal::{Signal, kill};
 
-/// The network 10.9.0.0/24.
+/// Creates the network 10.9.0.0/24.
 fn make_network() {
     shell(
         "ip link set lo up; ip link add lan type veth peer name wire; ip address add 10.9.0.1/24 dev lan; \
@@ -52,7 +52,7 @@ fn an_address_moves_with_its_group() {
         until_starts(2);
         assert_eq!(std::fs::read_to_string(&notes).unwrap(), "a\nb\n");
 
-        // Somebody takes it away: it comes back, and the command runs on.
+        // If the address is deleted, it is restored and the command keeps running.
         run(&["resource", "set", "web.address", "looks_alive_s=1"]).done();
         run(&["group", "restart", "web"]).done();
         until_starts(3);
@@ -111,12 +111,12 @@ fn what_stood_still_runs_no_more_when_its_address_cannot_come_back() {
             (written().len() > 100).then_some(())
         });
 
-        // Nobody prolongs its lease, so the monitor freezes it by itself, and takes the address away.
+        // The lease is not renewed, so the monitor freezes the group and removes the address.
         let service = world.service("a").unwrap();
         kill(service, Signal::SIGSTOP).unwrap();
         until("the address to go", || (!has_address()).then_some(()));
         let before = written();
-        // Somebody gives it to the host itself.
+        // Assign the address to the host itself.
         shell("ip address add 10.9.0.50/24 dev wire");
         kill(service, Signal::SIGCONT).unwrap();
         let process = before.lines().next().unwrap();
@@ -125,7 +125,7 @@ fn what_stood_still_runs_no_more_when_its_address_cannot_come_back() {
             (!there).then_some(())
         });
         assert_eq!(written(), before, "old code ran");
-        // Otherwise the failure could be recorded after the start that is to clear it.
+        // Otherwise the failure could be recorded after the start that should clear it.
         world.hears("a", "web has failed");
 
         shell("ip address delete 10.9.0.50/24 dev wire");

@@ -1,5 +1,5 @@
-//! `qctl config watch` tells what stands at a key and then each change, without a gap, whatever happens to the service; and
-//! Prometheus asks a node how it is.
+//! `qctl config watch` prints a key's value and then every change without gaps, even if the service
+//! fails. Also tests a node's Prometheus metrics.
 
 use crate::world::{Watch, World, until};
 use serde_json::{Value, json};
@@ -72,7 +72,7 @@ fn a_watch_goes_on_behind_the_last_change_when_the_service_starts_again() {
 fn a_node_answers_prometheus() {
     let world = World::cluster(&["a"]);
     world.kill_service("a");
-    // Below the ports that the kernel gives to other tests.
+    // Use a port below the ephemeral range, which other tests use.
     let address = world.address("a").replace(":47000", ":17100");
     let _service = world.watch("a", &["serve", "--metrics", &address]);
     let ask = |request: &str| {

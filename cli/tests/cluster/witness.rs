@@ -111,8 +111,8 @@ fn an_eviction_moves_the_decision_first_and_a_dry_run_does_not() {
     settles_on(&world, "a", &["a"]);
     world.run("b", &["node", "pause", "a", "--dry-run"]).done();
     assert_eq!(hosted(&world, "b")["decides_alone"], "a");
-    // So b becomes the owner, and the disk of a decides again. While a is paused, b has no
-    // successor and stays the owner.
+    // Make b the owner while a's disk decides again. While a is paused, b has no successor and
+    // stays the owner.
     world.run("b", &["node", "pause", "a"]).done();
     settles_on(&world, "b", &["b"]);
     world.run("b", &["node", "pause", "b"]).done();
@@ -144,7 +144,8 @@ fn two_nodes_and_a_witness_survive_the_loss_of_each_and_a_restored_file() {
     let witness = world.watch("c", &["witness", "serve"]);
     settles_on(&world, "b", &all);
 
-    // The witness comes back with the file from before that change, and must get the whole log again.
+    // The witness comes back with the file from before that change, and must get the whole log
+    // again.
     drop(witness);
     until("the lost witness to be reported", || {
         let status = world.run("b", &["status"]).document;

@@ -1,4 +1,4 @@
-//! A folder of one test's files, gone with the test.
+//! A temporary directory for one test, removed on drop.
 
 use nix::sys::statvfs::{FsFlags, statvfs};
 use std::path::{Path, PathBuf};
@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 pub(crate) struct Folder(pub(crate) PathBuf);
 
 impl Folder {
-    /// A folder in `CLUSTER_TESTS_DIR`, or else in memory if possible. On a busy disk a flush
-    /// outlasts an owner's time limit, and most tests do not expect the new term that follows.
+    /// Creates a directory in `CLUSTER_TESTS_DIR`, or else in memory if possible. On a busy disk a
+    /// flush can exceed an owner's timeout, and most tests do not expect the new term that follows.
     pub(crate) fn for_quorum_disks() -> Self {
         let chosen = std::env::var_os("CLUSTER_TESTS_DIR").map(PathBuf::from);
         chosen
@@ -34,7 +34,7 @@ impl Folder {
     }
 }
 
-/// `/dev/shm`, if it has room for the tests and programs can run from it.
+/// Returns `/dev/shm` if it has enough space and programs can run from it.
 fn memory() -> Option<PathBuf> {
     const ROOM: u128 = 2 << 30;
     let path = Path::new("/dev/shm");

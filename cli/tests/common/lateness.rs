@@ -1,36 +1,39 @@
-//! Scenarios of real processes against the real clock, on a machine that may be too late for them.
+//! Retries real-time scenarios that fail because the machine is overloaded.
 //!
-//! An owner whose host stands still for longer than its self-stop age rightly stops itself, and a test that goes
-//! on from there fails. That is no verdict about `qctl`: the owner's own events say what happened, so the
-//! scenario concludes "machine too late", says so, and is tried again, a few times. Each further try gives the
-//! owners longer times, since a machine that was late once is likely to be late again.
+//! An owner whose host stalls for longer than the self-stop age correctly stops itself, which fails
+//! the test without indicating a bug in `qctl`. The owner's events show the cause, so the scenario
+//! reports "machine too late" and is retried a few times. Each retry uses longer timings, since a
+//! machine that was late once is likely to be late again.
 //!
-//! Invariants: what fails while no event tells of lateness has failed, at once; a scenario that is late every time
-//! has failed too; a process that the scenario itself stopped is no witness; a scenario that fails a
-//! safety check (`assert_safe!`) is never tried again.
+//! Invariants:
+//! * A failure without an event that shows lateness is final.
+//! * A scenario that is late on every attempt fails.
+//! * Events from a process that the scenario itself stopped do not count as lateness.
+//! * A scenario that fails a safety check (`assert_safe!`) is never retried.
 
 use serde_json::Value;
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use test_support::SAFETY_VIOLATION;
 
-/// How often a scenario is tried.
+/// Maximum number of attempts per scenario.
 const TRIES: usize = 3;
 
-/// The times of the second and of the third try.
+/// The timing options for the second and third attempts.
 const LONGER: [&str; TRIES - 1] = ["--takeover=8s", "--takeover=20s"];
 
-/// In the report of the last try, which no repeat follows.
+/// Marks the report of the final attempt.
 const GIVEN_UP: &str = "given up";
 
 thread_local! {
-    /// What the events of this thread's scenario said of lateness.
+    /// The first event that showed lateness in this thread's scenario.
     static LATE: RefCell<Option<String>> = const { RefCell::new(None) };
-    /// Which try of this thread's scenario it is, from 0.
+    /// The zero-based attempt number of this thread's scenario.
     static TRY: Cell<usize> = const { Cell::new(0) };
 }
 
-/// The option that gives an owner the times of this try; none in the first, and none beside times that the scenario chose.
+/// Returns the timing option for this attempt, or `None` on the first attempt or if `options` sets
+/// the timings.
 pub(crate) fn times(options: &[&str]) -> Option<&'static str> {
     let chosen =
         |option: &&str| option.starts_with("--profile") || option.starts_with("--takeover");
@@ -41,7 +44,7 @@ pub(crate) fn times(options: &[&str]) -> Option<&'static str> {
     LONGER.get(longer).copied()
 }
 
-/// Plays the scenario; again when it fails and an event had told that the machine was too late.
+/// Runs the scenario, and retries it if it fails after an event showed that the machine was late.
 pub(crate) fn in_time(scenario: impl Fn()) {
     try_in_time(scenario, |text| {
         test_support::print_uncaptured(&text);
@@ -80,7 +83,7 @@ fn try_in_time(scenario: impl Fn(), mut say: impl FnMut(String)) {
     }
 }
 
-/// An event of a process that the scenario did not itself stop.
+/// Records `event` if it shows lateness. It must not come from a process that the scenario stopped.
 pub(crate) fn witness(event: &Value) {
     let tells = match event["event"].as_str() {
         Some("late" | "fenced") => true,

@@ -1,4 +1,4 @@
-//! A `qctl` that runs, whose events a test reads one by one.
+//! A running `qctl` process whose events a test reads one by one.
 
 use crate::lateness::witness;
 use nix::sys::signal::{Signal, kill};
@@ -11,18 +11,20 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 use test_support::{NO_PROGRESS, assert_safe};
 
-/// Nothing that these tests wait for takes a tenth of it on an idle host.
+/// Timeout for every wait. On an idle host, none takes a tenth of this.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What is written before a dead process's pipe counts as empty: something of its command may still have it.
+/// How long to wait for more output from a dead process, whose descendants may still hold the pipe
+/// open.
 const REST: Duration = Duration::from_millis(200);
 
-/// A process, and what it has printed.
+/// A process and its output so far.
 pub(crate) struct Running {
     pub(crate) process: Child,
     pub(crate) lines: Receiver<String>,
     pub(crate) seen: Vec<Value>,
-    /// The test itself stopped or killed it: it is no witness of how punctual the machine is.
+    /// Whether the test suspended or killed the process, in which case its events do not count as
+    /// lateness.
     struck: Cell<bool>,
 }
 
@@ -46,7 +48,8 @@ impl Running {
         }
     }
 
-    /// What a line says; none for what its command prints between the events.
+    /// Parses and records an output line. Returns `None` for the command's own output between
+    /// events.
     pub(crate) fn saw(&mut self, line: &str) -> Option<Value> {
         let value: Value = serde_json::from_str(line).ok()?;
         if !self.struck.get() {
@@ -56,7 +59,7 @@ impl Running {
         Some(value)
     }
 
-    /// Reads on until this event.
+    /// Reads until the named event and returns it.
     pub(crate) fn until(&mut self, event: &str) -> Value {
         loop {
             let Ok(line) = self.lines.recv_timeout(PATIENCE) else {
@@ -77,7 +80,7 @@ impl Running {
         kill(Pid::from_raw(self.process.id().cast_signed()), signal).unwrap();
     }
 
-    /// Its exit code, and what it has printed since the last event that was read.
+    /// Waits for the process to exit, and returns its exit code and unread output.
     pub(crate) fn end(&mut self) -> (Option<i32>, String) {
         let status = until("qctl to end", || self.process.try_wait().unwrap());
         let rest: Vec<String> = self.lines.iter().collect();
@@ -106,7 +109,7 @@ impl Drop for Running {
     }
 }
 
-/// Looks until there is something to see.
+/// Calls `poll` until it returns a value, and panics on timeout.
 pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {

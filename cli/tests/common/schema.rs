@@ -1,16 +1,16 @@
-//! JSON documents are held to the schemas that they name.
+//! Validates JSON documents against the schemas that they name.
 
 use jsonschema::{Registry, Validator};
 use serde_json::Value;
 use std::path::Path;
 
-/// The schema files of the repository.
+/// Loads a schema file from the repository.
 pub(crate) fn file(name: &str) -> Value {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("schemas/{name}.json"));
     serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap()
 }
 
-/// What holds a document to the schema of this name.
+/// Builds a validator for the named schema.
 pub(crate) fn validator(name: &str) -> Validator {
     let registry = Registry::new()
         .add("urn:qctl:schema:common", file("common"))
@@ -23,7 +23,7 @@ pub(crate) fn validator(name: &str) -> Validator {
         .unwrap()
 }
 
-/// Panics with what is wrong, and where, unless the document meets the schema that it names.
+/// Panics with each error and its location unless the document matches the schema that it names.
 pub(crate) fn hold_to_schema(document: &Value) {
     let name = document["schema"].as_str().unwrap();
     let (name, version) = name.split_once('/').unwrap();

@@ -1,18 +1,18 @@
-//! `qctl` to its end in a folder, and what a user sees of it.
+//! Runs `qctl` to completion in a directory, and captures the output as a user would see it.
 
 use serde_json::Value;
 use std::fmt::Write;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-/// Where `qctl` is run, and how what it prints is made the same from run to run.
+/// Provides the working directory for `qctl`, and normalizes its output for snapshots.
 pub(crate) trait Shown {
     fn directory(&self) -> &Path;
 
-    /// The text without what differs.
+    /// Replaces the parts of `text` that vary between runs.
     fn stable(&self, text: &str) -> String;
 
-    /// `qctl` with these arguments, separated by spaces, there.
+    /// Builds a `qctl` command with space-separated arguments, in the test directory.
     fn qctl(&self, arguments: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_qctl"));
         command
@@ -28,17 +28,17 @@ pub(crate) trait Shown {
         self.qctl(arguments).output().unwrap()
     }
 
-    /// What it prints, as a terminal shows it, and its exit code.
+    /// Runs `qctl` and returns its output followed by its exit code.
     fn run(&self, arguments: &str) -> String {
         self.show(&self.output(arguments))
     }
 
-    /// The exit code alone.
+    /// Runs `qctl` and returns only its exit code.
     fn code(&self, arguments: &str) -> i32 {
         self.output(arguments).status.code().unwrap()
     }
 
-    /// The document that it prints with `--json`, held to its schema, and its exit code.
+    /// Runs `qctl --json` and returns the schema-validated document and the exit code.
     fn document(&self, arguments: &str) -> (Value, i32) {
         let output = self.output(&format!("--json {arguments}"));
         let document: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|error| {

@@ -1,4 +1,4 @@
-//! Bad input: each a clear error with the next step and the right exit code, and no change made.
+//! Bad input gives a clear error with a next step and the right exit code, and changes nothing.
 
 use super::world::{World, argument};
 use crate::shown::Shown as _;

@@ -1,4 +1,4 @@
-//! `check`: fit, unfit, not proven.
+//! `qctl disk check` and its verdicts: fit, unfit and not proven.
 
 use super::world::World;
 use crate::shown::Shown as _;
@@ -11,10 +11,10 @@ use scsi::wire::status::Status;
 use serde_json::Value;
 use std::time::Duration;
 
-/// Nothing here takes a tenth of it.
+/// Timeout for disk commands. None takes a tenth of this.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// How fast the disk is depends on what else this machine does: that point is left out.
+/// The point that the tests ignore, because disk speed depends on the machine's load.
 const SPEED: &str = "fast-enough";
 
 fn answer<'a>(document: &'a Value, name: &str) -> Option<&'a str> {
@@ -23,7 +23,7 @@ fn answer<'a>(document: &'a Value, name: &str) -> Option<&'a str> {
     point["answer"].as_str()
 }
 
-/// The answer and the name of each point, and why it failed where it did.
+/// Formats each point's result and name, and the reason if it failed.
 fn points(document: &Value) -> String {
     let points = document["points"].as_array().unwrap();
     let lines = points.iter().filter(|point| point["name"] != SPEED);
@@ -39,7 +39,7 @@ fn points(document: &Value) -> String {
         .collect()
 }
 
-/// The verdict and its exit code, on a machine that is fast enough.
+/// Asserts the verdict and exit code. If the machine was too slow, expects `unfit` instead.
 fn assert_verdict(document: &Value, code: i32, verdict: &str) {
     let slow = answer(document, SPEED) == Some("failed");
     let verdict = if slow { "unfit" } else { verdict };
@@ -209,7 +209,7 @@ fn a_disk_that_says_good_to_aptpl_and_does_not_keep_it_is_unfit() {
 fn a_disk_that_lets_strangers_write_is_unfit() {
     let world = World::new();
     let mut command = world.qctl("--json --fault");
-    // A WRITE that is answered GOOD where it must conflict: nothing is written, and the disk says it was.
+    // A WRITE that should conflict returns GOOD, although nothing is written.
     command.arg("at 2 on WRITE: lie");
     command.args(["disk", "check", "emu:q?nexus=a", "--destructive"]);
     command.args(["--second", "emu:q?nexus=b"]);
@@ -276,7 +276,7 @@ fn content_is_worth_something_unless_scratch_says_otherwise() {
     assert_eq!(answer(&document, "as-before"), Some("passed"));
 }
 
-/// The block that the check writes back is the last one: what stands there is content, too.
+/// The check rewrites the last block, so data there also counts as content.
 #[test]
 fn content_at_the_end_of_a_disk_counts_and_unknown_bytes_are_content() {
     let world = World::new();
@@ -294,7 +294,7 @@ fn content_at_the_end_of_a_disk_counts_and_unknown_bytes_are_content() {
         write_block(&world, last, &[0; 512]);
     }
     write_block(&world, 3, &[0; 512]);
-    // The superblock of md 0.90 stands 64 KiB before the end.
+    // The md 0.90 superblock is 64 KiB before the end.
     block[..4].copy_from_slice(b"\xfc\x4e\x2b\xa9");
     write_block(&world, last + 1 - 128, &block);
     let (document, _) = world.document("disk check emu:q?nexus=a");
@@ -386,12 +386,12 @@ fn a_killed_check_is_cleaned_up() {
     assert_eq!(world.code("disk check emu:q?nexus=a --cleanup"), 0);
 }
 
-/// Writes one block as a host of its own does.
+/// Writes one block from a separate nexus.
 fn write_block(world: &World, lba: u64, block: &[u8]) {
     let name = format!("emu:{}?nexus=writer", world.directory().join("q").display());
     let mut disk = scsi::disk::open(&name, &Options::default()).unwrap();
     let path = &mut disk.paths[0];
-    // Meets the attention of a new nexus.
+    // Consume the unit attention of the new nexus.
     path.reservations.perform(&Verb::TestUnitReady, PATIENCE);
     let write = Command::Write {
         range: BlockRange::new(lba, 1),

@@ -1,4 +1,5 @@
-//! Disks that hang, lie, or answer half: what is said, and that unknown is called unknown.
+//! Error reports for disks that hang, lie or truncate replies. An unknown outcome must be reported
+//! as unknown.
 
 use super::world::World;
 use crate::shown::Shown as _;
@@ -14,7 +15,7 @@ fn registered() -> World {
     World::after(&["disk pr register emu:q?nexus=a --key 0xa"])
 }
 
-/// The line, with JSON, on a disk that meets the faults of this schedule.
+/// Runs `qctl --json` with the faults in `schedule` injected.
 fn with_fault(world: &World, schedule: &str, arguments: &str) -> std::process::Output {
     let mut command = world.qctl("--json");
     command.args(["--fault", schedule]);
@@ -72,7 +73,7 @@ fn a_connection_that_goes_before_the_answer_leaves_the_change_unknown() {
     assert_eq!(output.status.code(), Some(112));
     let document: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(document["outcome"], "unknown");
-    // The read-back shows that it did happen; the verb still does not claim it.
+    // The read-back shows that the change happened, but the command still does not claim success.
     assert_eq!(document["after"]["reservation"]["key"], "0xa");
     assert_snapshot!(format!("{:#}", error(&output)), @r#"
     {
@@ -193,7 +194,7 @@ fn a_schedule_that_is_wrong_is_refused() {
     "#);
 }
 
-/// Starts the line with this schedule, and waits until its change has been sent.
+/// Starts `qctl` with a fault schedule, and waits until it has sent `verb`.
 fn sent(world: &World, schedule: &str, arguments: &str, verb: &str) -> std::process::Child {
     let mut command = world.qctl("--json --trace");
     command.args(["--fault", schedule]);
@@ -205,7 +206,7 @@ fn sent(world: &World, schedule: &str, arguments: &str, verb: &str) -> std::proc
         .unwrap();
     let mut trace = BufReader::new(child.stderr.take().unwrap()).lines();
     while !trace.next().unwrap().unwrap().contains(verb) {}
-    // The rest goes nowhere, and must not block the program.
+    // Drain the rest of the trace so that the program does not block.
     std::thread::spawn(move || trace.for_each(drop));
     child
 }
@@ -235,7 +236,7 @@ fn a_change_that_is_interrupted_twice_is_unknown() {
     let world = registered();
     let line = "disk pr reserve emu:q?nexus=a --type we --timeout 1h";
     let mut child = sent(&world, "PR-RESERVE: hang", line, "-> PR RESERVE");
-    // Signals of one kind that come at once are one signal: repeated until it has ended.
+    // Pending signals of one kind coalesce, so repeat until the process exits.
     while child.try_wait().unwrap().is_none() {
         interrupt(&child);
         std::thread::sleep(Duration::from_millis(10));

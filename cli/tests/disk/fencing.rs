@@ -1,4 +1,5 @@
-//! The fence agent, as Pacemaker calls it: parameters by standard input, answers by the exit code.
+//! Tests the fence agent as Pacemaker calls it, with parameters on standard input and the result in
+//! the exit code.
 
 use super::world::World;
 use crate::shown::Shown as _;
@@ -6,7 +7,7 @@ use std::io::Write;
 use std::process::{Command, Output, Stdio};
 
 impl World {
-    /// The agent under its own name, on this host, with these lines on its standard input.
+    /// Runs the agent on `host` through its `fence_qctl` link, with `lines` on standard input.
     fn fence(&self, host: &str, lines: &str) -> Output {
         let link = self.directory().join("fence_qctl");
         if !link.exists() {
@@ -30,7 +31,7 @@ impl World {
         agent.wait_with_output().unwrap()
     }
 
-    /// What it is asked ends so.
+    /// Runs the agent and asserts its exit code and message.
     fn expect(&self, host: &str, lines: &str, code: i32, says: &str) {
         let output = self.fence(host, lines);
         let said = String::from_utf8(output.stderr).unwrap();
@@ -50,7 +51,7 @@ fn nodes_are_let_in_and_cut_off_and_know_it() {
     world.expect("a", "action=status\nplug=b", 0, "");
     world.expect("a", "action=monitor", 0, "");
     world.expect("a", "# by fenced\naction=off\nplug=b", 0, "may be alive");
-    // Once more is no error, and nobody else has lost anything.
+    // Fencing again is not an error, and affects no other node.
     world.expect("c", "option=off\nport=b", 0, "");
     world.expect("a", "action=status\nplug=b", 2, "");
     world.expect("a", "action=STATUS\nplug=c", 0, "");
@@ -60,7 +61,7 @@ fn nodes_are_let_in_and_cut_off_and_know_it() {
         assert_eq!(state["state"]["registrations"].as_array().unwrap().len(), 2);
         assert_eq!(state["state"]["reservation"]["type"], "we-ro");
     }
-    // The one that is cut off lives, says so, and fences nobody.
+    // The fenced node reports that it is still alive, and cannot fence others.
     world.expect(
         "b",
         "action=monitor",
@@ -104,7 +105,7 @@ fn what_cannot_be_done_is_said_and_changes_nothing() {
     world.expect("a", "action=on\nplug=a", 1, "type ea, and not we-ro");
     world.expect("a", "action=reboot\nplug=b", 1, "unrecognised action");
     world.expect("a", "action=off", 1, "which node?");
-    // A disk that does not answer is not "off", and no monitor is content with it.
+    // An unreachable disk does not count as "off", and makes `monitor` fail.
     world.expect(
         "a",
         "devices=emu:missing\naction=monitor",

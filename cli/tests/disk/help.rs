@@ -1,4 +1,4 @@
-//! Help, completions, the manual, and what is said to a wrong command line.
+//! Help, completions, manual pages and usage errors.
 
 use super::world::World;
 use crate::shown::Shown as _;

@@ -1,4 +1,4 @@
-//! `reserve` and `release`, persistent and SPC-2, and holding for a command.
+//! Persistent and SPC-2 `reserve` and `release`, and holding a reservation while a command runs.
 
 use super::world::World;
 use crate::shown::Shown as _;
@@ -299,7 +299,7 @@ fn a_command_runs_while_the_disk_is_reserved_and_its_status_is_ours() {
 #[test]
 fn what_a_command_leaves_in_the_background_ends_with_the_reservation() {
     let world = World::new();
-    // One stays in the command's session, one leaves it as a daemon does.
+    // One background process stays in the command's session, and the other detaches like a daemon.
     world.write(
         "job",
         b"exec >/dev/null 2>&1 </dev/null\nsleep 1000 &\necho $! >>left\n\

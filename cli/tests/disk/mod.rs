@@ -1,8 +1,8 @@
-//! `qctl disk` as people use it: the real program on emulated disks, and what it prints.
+//! End-to-end tests of `qctl disk` and its output, on emulated disks.
 //!
-//! Each test has a directory of its own, and names its disk `emu:q?nexus=HOST`: every host is a nexus.
-//! What differs from run to run (times, tokens, WWIDs) is replaced by its name before it is compared, and
-//! every JSON document is held to its schema.
+//! Each test has its own directory and names its disk `emu:q?nexus=HOST`, with one nexus per host.
+//! Values that vary between runs (times, tokens, WWIDs) are replaced by placeholders before
+//! comparison, and every JSON document is validated against its schema.
 
 mod aptpl;
 mod bad_input;

@@ -4,7 +4,7 @@ use super::world::World;
 use crate::shown::Shown as _;
 use insta::assert_snapshot;
 
-/// The session `old` holds the disk under the key that `a` has too. `c` is another host.
+/// Creates a disk that the session `old` holds under the same key as `a`. `c` is another host.
 fn held_by_an_old_session(behaviour: &str, kind: &str) -> World {
     World::after(&[
         &format!("disk pr register emu:q?nexus=old&behaviour={behaviour} --key 0xa"),

@@ -1,4 +1,4 @@
-//! What takes something from others: the plan, the consent, and what came of it.
+//! Commands that take access away from other hosts: their plans, confirmation and results.
 
 use super::world::World;
 use crate::shown::Shown as _;
@@ -169,7 +169,7 @@ fn a_token_of_an_earlier_state_is_refused() {
     let world = held_by_a();
     let line = "disk pr preempt emu:q?nexus=b --victim 0xa";
     let token = world.token(line);
-    // RELEASE does not count the generation up; the token stands for the holder too.
+    // RELEASE does not increment the generation, so the token must also cover the holder.
     assert_eq!(world.code("disk pr release emu:q?nexus=a"), 0);
     assert_snapshot!(world.run(&format!("{line} --yes --if {token}")), @r#"
     emu:q?nexus=b  QCTL EMULATED DISK  serial EMU-SERIAL  wwid naa.WWID
@@ -245,7 +245,7 @@ fn the_beginning_of_a_name_fences_nobody() {
         world.code("disk pr register emu:q?nexus=node10 --key 0x10"),
         0
     );
-    // Nobody is called node1: what is registered belongs to node10.
+    // There is no node1. The registration belongs to node10.
     let line = "disk pr preempt emu:q?nexus=a --victim nexus:node1 --yes";
     assert_eq!(world.code(line), 105);
     assert_eq!(world.code(&format!("{line} --no-abort")), 105);

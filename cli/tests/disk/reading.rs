@@ -1,4 +1,4 @@
-//! Verbs that read.
+//! Read-only subcommands.
 
 use super::world::World;
 use crate::shown::Shown as _;
@@ -130,7 +130,7 @@ fn show_tells_whose_log_is_on_the_disk_and_the_times_in_force() {
     assert_eq!((code, &document["log"]["cluster"]), (0, &"alpha".into()));
     assert_eq!(document["log"]["times"]["profile"], "fast");
     assert_eq!(document["log"]["times"]["defend_interval_ms"], 100.0);
-    // The same that `log show` says, which reads all of it.
+    // The values match those of `log show`, which reads the whole log.
     let (whole, _) = world.document("log show emu:q?nexus=b");
     assert_eq!(document["log"]["times"], whole["log"]["times"]);
     assert_eq!(document["log"]["id"], whole["log"]["id"]);

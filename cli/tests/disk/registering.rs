@@ -225,7 +225,7 @@ fn an_option_that_the_disk_does_not_have_is_refused_before_anything_is_sent() {
 fn a_target_that_says_good_to_aptpl_and_does_not_keep_it_is_told() {
     let world = World::new();
     let mut command = world.qctl("--json --fault");
-    // PTPL_A of REPORT CAPABILITIES reads 0, whatever REGISTER was answered.
+    // PTPL_A in REPORT CAPABILITIES reads 0, regardless of the response to REGISTER.
     command.args(["opcode 5e/02: clear 3/01", "disk", "pr", "register"]);
     command.args(["emu:q?nexus=a", "--key", "0xa", "--aptpl"]);
     let output = command.output().unwrap();
@@ -238,7 +238,7 @@ fn a_target_that_says_good_to_aptpl_and_does_not_keep_it_is_told() {
     );
     let next = document["error"]["next"].as_str().unwrap();
     assert!(next.contains("this target does not keep it"), "{next}");
-    // Registered it is, and that is in the document.
+    // The key was still registered, and the document shows that.
     assert_eq!(document["commands"][0]["performed"], true, "{document:#}");
     let same = world.code("disk pr register emu:q?nexus=a --key 0xb --replace --aptpl");
     assert_eq!(same, 0, "the same of a target that keeps its word");

@@ -1,4 +1,5 @@
-//! Every document is held to the schema that it names, and every schema has a document in a test.
+//! Every document is validated against the schema that it names, and every schema is covered by a
+//! test.
 
 use super::world::World;
 use crate::schema::file;
@@ -18,7 +19,7 @@ fn every_schema_that_is_printed_stands_alone() {
             printed["properties"].is_null(),
             file(name)["properties"].is_null()
         );
-        // Nothing is fetched, and no registry is there.
+        // The schema must compile without a registry or network access.
         jsonschema::validator_for(&printed).unwrap_or_else(|error| panic!("{name}: {error}"));
         assert!(!printed.to_string().contains("schema:common#"), "{name}");
     }

@@ -11,7 +11,7 @@ use std::process::Stdio;
 const OLD: &str = "emu:p?nexus=old emu:q?nexus=old";
 const NEW: &str = "emu:p?nexus=a emu:q?nexus=a";
 
-/// Two disks that a host which is gone has left reserved.
+/// Creates two disks that are still reserved by a host that is gone.
 fn stale() -> World {
     World::after(&[
         &format!("disk pr register {OLD} --key 0xd --aptpl"),
@@ -19,7 +19,7 @@ fn stale() -> World {
     ])
 }
 
-/// The exit code of each disk. Each disk's document must meet its own schema.
+/// Returns each disk's exit code, and validates each disk's document against its schema.
 fn codes(document: &Value) -> Vec<u64> {
     let disks = document["disks"].as_array().unwrap().iter();
     let disks = disks.inspect(|disk| hold_to_schema(&disk["result"]));

@@ -1,4 +1,4 @@
-//! `watch`: what happens, as it happens.
+//! `qctl disk watch` streams changes as they happen.
 
 use super::world::World;
 use crate::shown::Shown as _;
@@ -22,14 +22,14 @@ impl Watch {
         Self { child, lines }
     }
 
-    /// The next event, held to its schema.
+    /// Returns the next event, validated against its schema.
     fn next(&mut self) -> Value {
         let event: Value = serde_json::from_str(&self.lines.next().unwrap().unwrap()).unwrap();
         crate::schema::hold_to_schema(&event);
         event
     }
 
-    /// The names of the next so many events.
+    /// Returns the names of the next `count` events.
     fn names(&mut self, count: usize) -> Vec<String> {
         (0..count)
             .map(|_| self.next()["event"].as_str().unwrap().to_owned())

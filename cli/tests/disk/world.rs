@@ -1,11 +1,11 @@
-//! A directory with a disk in it, and `qctl` to run there.
+//! The test fixture: a directory with an emulated disk, in which `qctl` runs.
 
 use crate::folder::Folder;
 use crate::shown::Shown;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// A folder of a test's own.
+/// A test's private directory.
 pub(crate) struct World {
     folder: Folder,
 }
@@ -27,7 +27,7 @@ impl World {
         }
     }
 
-    /// A world with a disk `q` that nobody has used yet.
+    /// Creates a world with an unused disk `q`.
     pub(crate) fn with_disk() -> Self {
         let world = Self::new();
         let name = format!("emu:{}?nexus=maker", world.folder.file("q").display());
@@ -35,7 +35,7 @@ impl World {
         world
     }
 
-    /// A world in which these commands were run, each with success.
+    /// Creates a world and runs `commands` in it. Each must succeed.
     pub(crate) fn after(commands: &[&str]) -> Self {
         let world = Self::new();
         for command in commands {
@@ -46,13 +46,13 @@ impl World {
         world
     }
 
-    /// The document as text, for a snapshot.
+    /// Runs `qctl --json` and formats the result for a snapshot.
     pub(crate) fn json(&self, arguments: &str) -> String {
         let (document, code) = self.document(arguments);
         format!("{}\n[{code}]", stable(&format!("{document:#}")))
     }
 
-    /// The token of the plan of this dangerous verb.
+    /// Returns the plan token of a dangerous command.
     pub(crate) fn token(&self, arguments: &str) -> String {
         let (plan, code) = self.document(arguments);
         assert_eq!(code, 107);
@@ -66,7 +66,8 @@ impl World {
         document
     }
 
-    /// The type and the registrations of a disk, with a star at each holder: `we: a=0xa* b=0xb`.
+    /// Formats a disk's reservation type and registrations, starring each holder:
+    /// `we: a=0xa* b=0xb`.
     pub(crate) fn state(&self, disk: &str) -> String {
         let state = &self.does(&format!("status emu:{disk}?nexus=observer"))["state"];
         let entries = state["registrations"].as_array().unwrap().iter();
@@ -93,7 +94,7 @@ impl World {
     }
 }
 
-/// The text without what differs from run to run.
+/// Replaces the values that vary between runs with placeholders.
 pub(crate) fn stable(text: &str) -> String {
     let hex = |c: char| c.is_ascii_hexdigit();
     let text = replace(text, "naa.3", "naa.WWID", hex);
@@ -109,7 +110,8 @@ pub(crate) fn stable(text: &str) -> String {
     tokens(&text)
 }
 
-/// Replaces each `start`, and what follows it for as long as `belongs`, where something does.
+/// Replaces each `start` and the following characters that satisfy `belongs`, if there is at least
+/// one.
 fn replace(text: &str, start: &str, by: &str, belongs: impl Fn(char) -> bool) -> String {
     let mut out = String::new();
     let mut rest = text;
@@ -123,7 +125,7 @@ fn replace(text: &str, start: &str, by: &str, belongs: impl Fn(char) -> bool) ->
     out + rest
 }
 
-/// Tokens of plans: `g3-0123abcd`.
+/// Replaces plan tokens such as `g3-0123abcd` with `TOKEN`.
 fn tokens(text: &str) -> String {
     let is_token = |word: &str| {
         word.split_once('-').is_some_and(|(head, hash)| {
@@ -145,7 +147,7 @@ fn tokens(text: &str) -> String {
     out
 }
 
-/// A path as an argument.
+/// Formats a path as a command-line argument.
 pub(crate) fn argument(path: &Path) -> String {
     path.display().to_string()
 }

@@ -1,10 +1,11 @@
-//! `qctl arbitrate` over iSCSI: take, defend, challenge, lose, wait, in both modes, on both targets.
+//! `qctl arbitrate` over iSCSI: take, defend, challenge, lose, wait, in both modes, on both
+//! targets.
 
 use super::world::{Disk, Kind, Running};
 use crate::lateness::in_time;
 use nix::sys::signal::Signal;
 
-/// Every way there is to arbitrate over this target.
+/// Runs `scenario` on this kind of target in each arbitration mode.
 fn each_mode(kind: Kind, scenario: impl Fn(&Disk, &str)) {
     for mode in ["pr", "scsi2"] {
         in_time(|| scenario(&Disk::new(kind), mode));
@@ -17,7 +18,8 @@ fn owner(disk: &Disk, host: u8, mode: &str, options: &[&str]) -> Running {
     owner
 }
 
-/// Takes the disk, keeps it against a challenger, gives it back; the next one takes it.
+/// One node takes the disk, defends it against a challenger and releases it. The next node then
+/// takes it.
 fn take_defend_release(disk: &Disk, mode: &str) {
     let mut first = owner(disk, 1, mode, &[]);
     let mut challenger = disk.arbitrate(2, mode, &[]);
@@ -35,7 +37,7 @@ fn take_defend_release(disk: &Disk, mode: &str) {
     assert_eq!(next.end().0, Some(0));
 }
 
-/// Waits behind an owner, and takes the disk when that dies without a word.
+/// A waiting node takes the disk when the owner is killed.
 fn wait_and_take_over(disk: &Disk, mode: &str) {
     let mut first = owner(disk, 1, mode, &[]);
     let mut second = disk.arbitrate(2, mode, &["--wait"]);
@@ -47,7 +49,7 @@ fn wait_and_take_over(disk: &Disk, mode: &str) {
     assert_eq!(second.count("owner"), 1, "{mode}");
 }
 
-/// An owner that was stopped is not owner when it goes on: another has taken the disk meanwhile.
+/// A suspended owner resumes to find that another node has taken the disk.
 fn lose(disk: &Disk, mode: &str) {
     let mut first = owner(disk, 1, mode, &[]);
     first.signal(Signal::SIGSTOP);
@@ -59,19 +61,19 @@ fn lose(disk: &Disk, mode: &str) {
     assert_eq!(second.end().0, Some(0), "{mode}: {:#?}", second.seen);
 }
 
-/// The same host looks at the disk beside its running arbiter, again and again.
+/// The owner's host repeatedly inspects the disk while its arbiter runs.
 fn look_beside(disk: &Disk, mode: &str) {
     let mut arbiter = owner(disk, 1, mode, &[]);
     let before = arbiter.seen.len();
     for _ in 0..5 {
         let (code, document, said) = disk.folder.run(1, &["disk", "show", &disk.url]);
-        // Under another's SPC-2 reservation much of it is refused, which is an answer too.
+        // Under another nexus's SPC-2 reservation many commands conflict, which is acceptable.
         assert!(
             matches!(code, Some(0 | 24)),
             "{mode}: {code:?} {document} {said}"
         );
     }
-    // Nothing has happened to the arbiter but that it defended.
+    // The arbiter has emitted only `defended` events.
     assert_ne!(arbiter.count("owner"), 0);
     for value in &arbiter.seen[before..] {
         assert_eq!(value["event"], "defended", "{mode}: {value}");

@@ -1,4 +1,5 @@
-//! `qctl disk check` over iSCSI: two sessions are two nexuses, so the rules can be tried out with one URL.
+//! `qctl disk check` over iSCSI. Two sessions are two nexuses, so one URL is enough to test
+//! enforcement.
 
 use super::world::{Disk, Kind};
 use std::collections::BTreeSet;
@@ -50,7 +51,8 @@ fn relay(mut initiator: TcpStream, target: &str, names: &Sender<String>) -> std:
     target.shutdown(Shutdown::Both)
 }
 
-/// Linux' own target takes two sessions of one initiator name for one nexus. The kernel lab checks a disk of that target.
+/// The Linux target treats two sessions with the same initiator name as one nexus. The kernel lab
+/// checks a disk on that target.
 #[test]
 fn the_second_session_has_an_initiator_name_of_its_own() {
     let disk = Disk::new(Kind::Ours);

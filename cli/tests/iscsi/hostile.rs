@@ -1,4 +1,5 @@
-//! A target among clients that fill it, send garbage, stall, and open a thousand connections.
+//! Tests the target against clients that exhaust its sessions, send garbage, stall, or open a
+//! thousand connections.
 
 use super::world::{Disk, until};
 use nix::sys::signal::Signal;
@@ -14,7 +15,8 @@ use std::time::Duration;
 
 const BOUND: Duration = Duration::from_secs(30);
 
-/// An idle target has 6 MB; what clients can make it keep is bounded by its connections.
+/// Limit on the target's resident memory. It uses 6 MB when idle, and its connection limit bounds
+/// what clients can add.
 const RESIDENT_KIB_MAX: u64 = 100 * 1024;
 
 fn session(url: &str) -> Result<IscsiDevice, String> {
@@ -34,7 +36,7 @@ fn session(url: &str) -> Result<IscsiDevice, String> {
 
 fn is_served(device: &mut IscsiDevice) -> bool {
     let ready = Command::TestUnitReady.cdb();
-    // The first meets the attention of a new nexus.
+    // The first command gets the unit attention of a new nexus.
     (0..2).any(|_| {
         let done = device.execute(&ready, Data::None, BOUND).unwrap();
         done.status == Status::GOOD
@@ -46,7 +48,8 @@ fn connect(disk: &Disk) -> TcpStream {
     TcpStream::connect(portal).unwrap()
 }
 
-/// Returns when the target has closed its end. Until then the connection counts towards its limit.
+/// Closes the connection and waits for the target to close its end. Until then, the connection
+/// counts towards the target's limit.
 fn hang_up(mut client: TcpStream) {
     client.set_read_timeout(Some(BOUND)).unwrap();
     let _was_reset = client.shutdown(Shutdown::Write);
@@ -91,12 +94,12 @@ fn garbage_stalls_and_a_thousand_connections_disturb_nobody_and_it_stops_when_to
     for length in [1_usize, 47, 48, 49, 4096, 1 << 20] {
         for byte in [0_u8, 0x01, 0x03, 0x43, 0xff] {
             let mut client = connect(&disk);
-            // It may be closed before all of it was taken.
+            // The target may close the connection before reading everything.
             let _closed = client.write_all(&vec![byte; length]);
             hang_up(client);
         }
     }
-    // Half a header, and then nothing more.
+    // These clients send half a header and then stall.
     let stalled: Vec<TcpStream> = (0..50)
         .map(|_| {
             let mut client = connect(&disk);

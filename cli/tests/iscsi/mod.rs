@@ -1,10 +1,10 @@
-//! `qctl` over `iscsi://`: real processes, our target, and, in `.ci/run`, Debian's tgt.
+//! `qctl` over `iscsi://`, with real processes against our target and, in `.ci/run`, Debian's tgt.
 //!
-//! No test asserts a time: each waits for events, or for processes to be gone, and gives up only when
-//! nothing at all happens for a minute.
+//! No test asserts a duration. Each waits for events or process exits, and gives up only after a
+//! minute without activity.
 //!
-//! The tests that need tgt are ignored where nobody asks for them (`cargo test --test commands iscsi:: --
-//! --ignored`): the tests of a fresh clone need no package but Rust's.
+//! The tests that need tgt are ignored by default, so that a fresh clone needs only Rust. Run them
+//! with `cargo test --test commands iscsi:: -- --ignored`.
 
 mod arbitration;
 mod checking;

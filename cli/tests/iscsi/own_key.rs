@@ -21,7 +21,7 @@ fn keys(disk: &Disk) -> Vec<String> {
     entries.iter().map(key).collect()
 }
 
-/// The disk's URL with its first portal, followed by `more`.
+/// Returns the disk's URL with only its first portal, followed by `more`.
 fn first_portal(disk: &Disk, more: &str) -> String {
     let (portals, rest) = disk.url["iscsi://".len()..].split_once('/').unwrap();
     format!(
@@ -30,7 +30,7 @@ fn first_portal(disk: &Disk, more: &str) -> String {
     )
 }
 
-/// The disk's URL with a second portal that refuses connections.
+/// Returns the disk's URL with a second portal that refuses connections.
 fn second_portal_down(disk: &Disk) -> String {
     let closed = std::net::TcpListener::bind("127.0.0.2:0").unwrap();
     first_portal(disk, &format!(",{}", closed.local_addr().unwrap()))

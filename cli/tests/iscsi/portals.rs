@@ -1,4 +1,4 @@
-//! Several portals: several nexuses, each registered; one of them may die.
+//! Disks with several portals. Each is a separately registered nexus, and one may fail.
 
 use super::world::{Disk, Kind, Running, until};
 use crate::lateness::in_time;
@@ -8,11 +8,11 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-/// Rounds of defence that an owner makes after a portal has died: it stays owner for far longer than the age at
-/// which it would stop itself.
+/// Number of defence rounds to observe after a portal fails. Together they last far longer than the
+/// self-stop age.
 const ROUNDS: usize = 8;
 
-/// A second way to a portal, that can be cut.
+/// A TCP proxy that provides a second path to a portal, and can be cut.
 struct Wire {
     address: SocketAddr,
     cut: Arc<AtomicBool>,
@@ -50,10 +50,10 @@ impl Wire {
         }
     }
 
-    /// Nothing passes any more, and nobody listens.
+    /// Stops listening and closes all connections.
     fn cut(&self) {
         self.cut.store(true, Ordering::SeqCst);
-        // Wakes the listener, which sees it and goes.
+        // Wake the listener so that it sees the flag and exits.
         drop(TcpStream::connect(self.address));
         until("the listener to go", || {
             TcpStream::connect(self.address).is_err().then_some(())
@@ -71,7 +71,7 @@ fn carry(mut from: TcpStream, mut to: TcpStream) {
     });
 }
 
-/// The disk by its own portal, and by a wire to it.
+/// Adds a proxy to the disk's URL as a second portal.
 fn with_wire(disk: &mut Disk) -> Wire {
     let (portal, rest) = disk.url["iscsi://".len()..].split_once('/').unwrap();
     let wire = Wire::to(portal.parse().unwrap());
@@ -79,7 +79,7 @@ fn with_wire(disk: &mut Disk) -> Wire {
     wire
 }
 
-/// How often the key of the owner is registered, as a stranger reads it.
+/// Counts the registrations of the owner's key, as seen from another host.
 fn registrations(disk: &Disk, owner: &Running) -> usize {
     let owned = owner.seen.iter().find(|value| value["event"] == "owner");
     let key = owned.unwrap()["key"].clone();
@@ -107,7 +107,7 @@ fn survives_the_death_of_one(kind: Kind, which: usize) {
     let mut owner = disk.arbitrate(1, "pr", &[]);
     assert_eq!(owner.until("started")["paths"], 2);
     owner.until("owner");
-    // A REGISTER that passed its bound is repeated, which takes the owner a while.
+    // A REGISTER that timed out is repeated, which takes the owner a while.
     until("the key to be registered over both portals", || {
         (registrations(&disk, &owner) == 2).then_some(())
     });
@@ -118,14 +118,14 @@ fn survives_the_death_of_one(kind: Kind, which: usize) {
     }
     assert_eq!(owner.count("stopped"), 0, "{:#?}", owner.seen);
 
-    // Who comes by the other portal alone loses against it.
+    // A challenger that uses only the surviving portal still loses.
     disk.url = surviving(&disk, &wire);
     let mut challenger = disk.arbitrate(2, "pr", &[]);
     assert_eq!(challenger.end().0, Some(24), "{:#?}", challenger.seen);
     owner.until("defended");
     owner.signal(Signal::SIGTERM);
     assert_eq!(owner.until("stopped")["reason"], "released");
-    // Over the dead portal nothing can be taken back: then its registration stays, and that is said.
+    // The dead portal cannot be unregistered, so its registration may remain, which is reported.
     let code = owner.end().0;
     assert!(matches!(code, Some(0 | 112)), "{code:?} {:#?}", owner.seen);
 }
@@ -152,13 +152,14 @@ fn an_owner_survives_the_death_of_its_second_portal() {
     an_owner_of_two_portals_survives_the_death_of_one(Kind::Ours, 1);
 }
 
-/// Where the disk is served.
+/// Returns the address of the disk's portal.
 fn portal(disk: &Disk) -> SocketAddr {
     let (portal, _) = disk.url["iscsi://".len()..].split_once('/').unwrap();
     portal.parse().unwrap()
 }
 
-/// An owner whose first portal refuses connections when it starts, and the address of that one.
+/// Starts an owner whose first portal refuses connections. Returns the owner and that portal's
+/// address.
 fn owner_with_a_closed_portal(disk: &mut Disk) -> (Running, SocketAddr) {
     let closed = TcpListener::bind("127.0.0.2:0").unwrap();
     let address = closed.local_addr().unwrap();

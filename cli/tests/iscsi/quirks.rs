@@ -1,4 +1,4 @@
-//! Targets with the habits of real arrays.
+//! Targets with the quirks of real arrays.
 
 use super::world::Disk;
 use serde_json::Value;
@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 const SECOND: &str = "--listen=127.0.0.2:0";
 
 impl Disk {
-    /// `qctl disk VERB… URL`, which must end well.
+    /// Runs `qctl disk VERB… URL`, asserts success and returns the document.
     fn does_well(&self, verb: &[&str], options: &[&str]) -> Value {
         let args = [verb, &[&self.url], options].concat();
         let (code, document, said) = self.folder.run(1, &args);
@@ -15,7 +15,7 @@ impl Disk {
         document
     }
 
-    /// The URL of its first portal alone.
+    /// Returns the URL with only the first portal.
     fn first_portal(&self) -> String {
         let (portals, rest) = self.url["iscsi://".len()..].split_once('/').unwrap();
         format!("iscsi://{}/{rest}", portals.split(',').next().unwrap())

@@ -7,7 +7,8 @@ use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
-/// A disk with three portals. Host 1 holds it through the first, and host 2 is registered too.
+/// Creates a disk with three portals. Host 1 holds it through the first, and host 2 is also
+/// registered.
 fn held_through_the_first_portal() -> Disk {
     let disk = Disk::ours(&["--listen=127.0.0.2:0", "--listen=127.0.0.3:0"]);
     disk.does(2, "register --key 0xb --aptpl");
@@ -24,7 +25,7 @@ impl Disk {
         self.url = self.url.replacen(first, &closed.unwrap().to_string(), 1);
     }
 
-    /// How many nexuses have this key.
+    /// Returns the number of nexuses that have this key.
     fn count(&self, key: &str) -> usize {
         let keys = self.pr(3, "keys").1;
         let keys = keys["keys"].as_array().unwrap().iter();

@@ -1,11 +1,11 @@
-//! `qctl target serve`, and what is said when a URL is wrong.
+//! `qctl target serve`, and the errors for invalid URLs.
 
 use super::world::{Disk, Hosts, Running};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt;
 
-/// The exit code and the message of `disk show`.
+/// Runs `disk show` and returns its exit code and error message.
 fn show(disk: &Disk, url: &str, extra: &[&str]) -> (Option<i32>, String) {
     let mut args = vec!["disk", "show", url];
     args.extend(extra);

@@ -1,10 +1,11 @@
-//! The verbs of persistent reservations over `iscsi://`: each is a process of its own, and the next finds what it has done.
+//! Persistent reservation commands over `iscsi://`. Each runs as a separate process, and sees the
+//! state that the previous one left.
 
 use super::world::Disk;
 use serde_json::Value;
 
 impl Disk {
-    /// `qctl disk pr LINE` on this host, the URL behind its first word.
+    /// Runs `qctl disk pr LINE` on `host`, inserting the URL after the first word.
     pub(crate) fn pr(&self, host: u8, line: &str) -> (Option<i32>, Value) {
         let mut words = line.split_whitespace();
         let verb = words.next().unwrap();

@@ -1,4 +1,4 @@
-//! A target, the hosts around it, and processes that are watched.
+//! The test fixture: a target, its hosts, and processes whose events a test reads.
 
 use crate::folder::Folder;
 use crate::lateness::times;
@@ -8,7 +8,7 @@ use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-/// The folder of a test, and its hosts.
+/// The directory that holds the files of a test's hosts.
 pub(crate) struct Hosts(Folder);
 
 impl Hosts {
@@ -20,7 +20,7 @@ impl Hosts {
         self.0.file(name)
     }
 
-    /// `qctl --json ARGS` on this host, which knows only its own files.
+    /// Builds the command `qctl --json ARGS` for `host`, with that host's own directories.
     pub(crate) fn qctl(&self, host: u8, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_qctl"));
         command
@@ -37,7 +37,7 @@ impl Hosts {
         command
     }
 
-    /// Runs it to its end: the exit code, the document, what it said.
+    /// Runs `qctl` to completion, and returns its exit code, document and stderr.
     pub(crate) fn run(&self, host: u8, args: &[&str]) -> (Option<i32>, Value, String) {
         let output = self.qctl(host, args).output().unwrap();
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -47,7 +47,7 @@ impl Hosts {
 }
 
 impl Running {
-    /// How many of these events there were up to now.
+    /// Returns how often `event` has occurred so far.
     pub(crate) fn count(&mut self, event: &str) -> usize {
         while let Ok(line) = self.lines.try_recv() {
             self.saw(&line);
@@ -100,7 +100,7 @@ impl Disk {
         }
     }
 
-    /// Debian's target, without root, on a port that was free a moment ago.
+    /// Starts Debian's tgt without root, on a port that was just free.
     fn tgt() -> Self {
         let folder = Hosts::new();
         let port = TcpListener::bind("127.0.0.1:0")
@@ -156,7 +156,7 @@ impl Disk {
         &mut self.server
     }
 
-    /// Starts to arbitrate on this host.
+    /// Starts `qctl arbitrate` on `host`.
     pub(crate) fn arbitrate(&self, host: u8, mode: &str, options: &[&str]) -> Running {
         let mut command = self.folder.qctl(host, &["arbitrate"]);
         command

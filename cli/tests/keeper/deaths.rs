@@ -1,4 +1,4 @@
-//! A monitor, a keeper, or both of a group's guards in turn, die or hang.
+//! Crashes and hangs of a group's monitor, its keeper, or both in turn.
 
 use super::world::{World, both_ways, far, parent, state, until, until_dead};
 use nix::sys::signal::{Signal, kill};
@@ -24,7 +24,7 @@ fn when_the_monitor_is_killed_nothing_that_it_kept_runs_on_and_the_next_one_star
     }
 }
 
-/// A shutdown sends TERM, and waits for whatever ignores it.
+/// A system shutdown sends SIGTERM, and is delayed by any process that ignores it.
 #[test]
 fn at_term_a_monitor_stops_its_groups_cleanly_and_ends() {
     for options in both_ways() {
@@ -82,14 +82,14 @@ fn a_keeper_that_hangs_does_not_keep_its_group_running_past_its_deadline() {
         let processes = service.status("web").unwrap().processes;
         kill(parent(processes[0]), Signal::SIGSTOP).unwrap();
         service.until("web", |state| state == State::Frozen);
-        // It hears no order, so it is killed, and its group with it.
+        // The keeper does not respond, so it is killed together with its group.
         service.client.kill("web").unwrap();
         service.until("web", |state| !state.is_there());
         until_dead(processes[0]);
     }
 }
 
-/// Waits until the group writes no more.
+/// Waits until the group stops writing.
 fn stands_still(world: &World, shell: i32) {
     let mut written = world.written("web");
     let mut looks = 0;
@@ -97,7 +97,7 @@ fn stands_still(world: &World, shell: i32) {
         let now = world.written("web");
         looks = if now == written { looks + 1 } else { 0 };
         written = now;
-        // The group writes each millisecond that it runs, and is looked at each fifth.
+        // A running group writes every millisecond, and is polled every 5 ms.
         (looks > 20 && state(shell) != Some('R')).then_some(())
     });
 }

@@ -14,7 +14,7 @@ fn at_its_deadline_a_group_stands_still_and_goes_on_as_the_same_process_when_it_
         let written = world.written("web");
         let before = service.status("web").unwrap();
         assert!(!before.processes.is_empty());
-        // A prolongation that comes too late moves nothing.
+        // A late deadline extension does not thaw the group.
         service.client.prolong_all(far()).unwrap();
         assert_eq!(service.status("web").unwrap().state, State::Frozen);
         assert_eq!(world.written("web"), written);
@@ -31,7 +31,7 @@ fn at_its_deadline_a_group_stands_still_and_goes_on_as_the_same_process_when_it_
 
 #[test]
 fn whatever_a_group_has_started_stands_still_and_dies_with_it() {
-    // One that has left its session, group and parent, and one that forks without end.
+    // One process detaches from its session, process group and parent, and another forks endlessly.
     let script = "setsid sh -c 'setsid sh -c \"echo \\$\\$ > $OUT.deep; exec sleep 1000\" & exit' & \
                   while :; do sh -c 'echo >> $OUT'; done";
     for options in both_ways() {
@@ -46,7 +46,7 @@ fn whatever_a_group_has_started_stands_still_and_dies_with_it() {
         let processes = service.status("web").unwrap().processes;
         assert!(processes.contains(&deep), "{processes:?}");
         assert_eq!(world.written("web"), written);
-        // Never thawed in order to be stopped: the shell would write on.
+        // A frozen group must be stopped without thawing, or the shell would write again.
         service.client.stop("web", Duration::from_secs(60)).unwrap();
         let ended = service.until("web", |state| !state.is_there());
         assert_eq!(ended, State::Ended { status: 128 + 9 });
@@ -155,6 +155,6 @@ fn a_monitor_keeps_many_groups_where_processes_may_have_few_files_open() {
         let name = format!("web-{number}");
         service.starts(&world.group(&name, "ulimit -Sn > $OUT; exec sleep 1000", far()));
     }
-    // What it starts has the limit that the monitor was started with.
+    // Commands get the limit that the monitor was started with.
     assert_eq!(world.number_in("web-29"), 64);
 }

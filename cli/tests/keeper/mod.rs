@@ -1,7 +1,9 @@
-//! The monitor of a node's groups, as real processes: whoever dies or hangs, nothing runs past its deadline.
+//! Tests the monitor with real processes. Whichever process dies or hangs, no group runs past its
+//! deadline.
 //!
-//! Each scenario is played twice: with a control group for each group, where this host allows it, and by signals.
-//! No test asserts a time: each waits for news of the monitor, or for processes to stand still or to be gone.
+//! Each scenario runs twice: with one control group per group, if the host allows that, and with
+//! signals. No test asserts a duration. Each waits for an update from the monitor, or for processes
+//! to freeze or exit.
 
 mod deaths;
 mod groups;

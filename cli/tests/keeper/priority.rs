@@ -1,16 +1,16 @@
-//! Whoever keeps groups never keeps anybody else from running.
+//! Monitors and keepers must never starve other processes.
 
 use super::world::{World, far, parent};
 use std::fs::{read_dir, read_to_string};
 
-/// What /proc calls the ordinary scheduling policy.
+/// The value of the normal scheduling policy in `/proc`.
 const ORDINARY: &str = "0";
 
-/// The policy of each thread of a process.
+/// Returns the scheduling policy of each thread of a process.
 fn policies(pid: i32) -> Vec<String> {
     let threads = read_dir(format!("/proc/{pid}/task")).unwrap().flatten();
     let stats = threads.filter_map(|thread| read_to_string(thread.path().join("stat")).ok());
-    // The 41st field; the second one, which may hold anything, ends with the last bracket.
+    // The policy is field 41. Field 2 may contain anything, and ends at the last parenthesis.
     let policy = |stat: String| {
         let (_, fields) = stat.rsplit_once(") ")?;
         fields.split(' ').nth(38).map(str::to_owned)

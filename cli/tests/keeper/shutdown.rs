@@ -1,5 +1,6 @@
-//! A machine with a real systemd, restarted, upgraded and shut down under a group that runs. It is a host of its own, made by the script
-//! that the tests of services have. Without root, cgroup2 or systemd this says so and passes.
+//! Restart, upgrade and shutdown under a real systemd while a group runs. The isolated host is
+//! created by the script from the `unit` resource tests. The test reports a skip without root,
+//! cgroup2 or systemd.
 
 use crate::folder::Folder;
 use std::path::Path;
@@ -44,7 +45,8 @@ fn a_shutdown_gives_a_command_its_time_and_leaves_nobody_to_wait_for() {
         "{}",
         read("refused")
     );
-    // Its own time to stop, and then what it needs: systemd would stop both at once.
+    // The command gets its stop time before its dependency stops. systemd alone would stop both at
+    // once.
     let order = "the command has stopped\nthe service stops\n";
     assert_eq!(read("order"), order, "{told}");
     assert_eq!(read("left"), "seen\n", "somebody is left at the end");

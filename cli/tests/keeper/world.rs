@@ -1,4 +1,5 @@
-//! A monitor, a service that speaks to it, and groups that write down that they run.
+//! The test fixture: a monitor, a client that stands in for the service, and groups that write to a
+//! file while they run.
 
 use crate::folder::Folder;
 use nix::sys::signal::{Signal, kill};
@@ -12,13 +13,13 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-/// Nothing that these tests wait for takes a tenth of it on an idle host.
+/// Timeout for every wait. On an idle host, none takes a tenth of this.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A group writes this file over and over, as long as it runs.
+/// A script that appends to `$OUT` for as long as it runs.
 const LOOP: &str = "trap 'exit 3' TERM; while :; do echo >> $OUT; sleep 0.001; done";
 
-/// The options of a monitor that uses control groups, and of one that uses signals.
+/// Returns the monitor options for each way of freezing: control groups, if available, and signals.
 pub(crate) fn both_ways() -> Vec<&'static [&'static str]> {
     let signals: &[&str] = &["--without-cgroups"];
     if nix::unistd::geteuid().is_root() && Cgroup::root().is_some() {
@@ -34,14 +35,14 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// A monitor that was started with these options, listening.
+    /// Starts a monitor with `options` and waits until it listens.
     pub(crate) fn new(options: &[&str]) -> Self {
         let folder = Folder::new();
         let monitor = monitor(&folder.file("monitor"), options);
         Self { folder, monitor }
     }
 
-    /// A monitor that was started where a process may have so few files open.
+    /// Starts a monitor with a soft limit of `files` open files.
     pub(crate) fn with_few_files(files: u32) -> Self {
         let folder = Folder::new();
         let mut shell = Command::new("sh");
@@ -51,19 +52,19 @@ impl World {
         Self { folder, monitor }
     }
 
-    /// Another monitor in the place of one that has died.
+    /// Starts a new monitor to replace one that has died.
     pub(crate) fn next_monitor(&mut self, options: &[&str]) {
         self.monitor.wait().unwrap();
         self.monitor = monitor(&self.folder.file("monitor"), options);
     }
 
-    /// Another monitor beside it, for a service that wants two.
+    /// Starts a second monitor and connects to it.
     pub(crate) fn beside(&self) -> (Child, Service) {
         let socket = self.folder.file("monitor-1.sock");
         (monitor(&socket, &[]), Service::at(&socket))
     }
 
-    /// As when the package is removed.
+    /// Stops all monitors and their groups, as package removal does.
     pub(crate) fn end_everything(&self) {
         let mut end = Command::new(env!("CARGO_BIN_EXE_qctl"));
         end.arg(quorum::monitor::ROLE).arg("--end");
@@ -83,7 +84,7 @@ impl World {
         kill(Pid::from_raw(self.monitor.id().cast_signed()), signal).unwrap();
     }
 
-    /// This group, which writes a file of its name, until this point.
+    /// Builds a start request with the deadline `until`. `$OUT` is a file named after the group.
     pub(crate) fn group(&self, name: &str, script: &str, until: Instant) -> Start {
         let argv = ["sh", "-c", script].map(String::from).to_vec();
         let mut start = Start::new(name, "7.1", argv, until);
@@ -92,12 +93,12 @@ impl World {
         start
     }
 
-    /// It runs on and on.
+    /// Builds a start request for a group that loops forever.
     pub(crate) fn looping(&self, name: &str, until: Instant) -> Start {
         self.group(name, LOOP, until)
     }
 
-    /// How much the group has written.
+    /// Returns the number of bytes that the group has written.
     pub(crate) fn written(&self, name: &str) -> u64 {
         std::fs::metadata(self.folder.file(name)).map_or(0, |file| file.len())
     }
@@ -110,7 +111,7 @@ impl World {
         });
     }
 
-    /// A number that a process has written there.
+    /// Waits for a process to write a number to the file `name`, and returns it.
     pub(crate) fn number_in(&self, name: &str) -> i32 {
         until("a process to say who it is", || {
             std::fs::read_to_string(self.folder.file(name))
@@ -126,7 +127,7 @@ impl Drop for World {
     fn drop(&mut self) {
         let _gone = self.monitor.kill();
         let _ended = self.monitor.wait();
-        // What it kept dies with it, and leaves its control groups, if it had some.
+        // The groups die with the monitor, but any control groups remain.
         let name = self.socket().to_string_lossy().replace('/', "-");
         let Some(root) = Cgroup::root() else { return };
         let ours = Cgroup::at(root.directory().join("qctl").join(name.trim_matches('-')));
@@ -154,7 +155,7 @@ fn listening(mut monitor: Command, socket: &Path, options: &[&str]) -> Child {
     monitor
 }
 
-/// A service and what it has heard of its monitor.
+/// A stand-in for the service: a monitor client and the updates that it receives.
 pub(crate) struct Service {
     pub(crate) client: Client,
     news: Receiver<News>,
@@ -179,7 +180,7 @@ impl Service {
         self.news.recv_timeout(PATIENCE).unwrap()
     }
 
-    /// Reads on until this group is in such a state.
+    /// Reads updates until the group's state satisfies `predicate`.
     pub(crate) fn until(&self, group: &str, is_meant: impl Fn(State) -> bool) -> State {
         loop {
             let news = self.next();
@@ -195,14 +196,16 @@ impl Service {
 
     pub(crate) fn starts(&self, start: &Start) {
         match self.client.start(start) {
-            // A monitor that had no processor for so long does it all the same: the news tells.
+            // A monitor that was starved of CPU past the timeout still starts the group, and sends
+            // an update.
             Err(ClientError::Silent) => {}
             started => started.unwrap(),
         }
         self.until(&start.group, |state| state == State::Running);
     }
 
-    /// Starts a group whose deadline comes soon, but not before it runs: a busy machine gets more time for that.
+    /// Starts a group with a short deadline, doubling it until the group manages to start in time
+    /// on a busy machine.
     pub(crate) fn starts_shortly(&self, start: impl Fn(Instant) -> Start) {
         for attempt in 0..8 {
             let start = start(soon(300 << attempt));
@@ -225,37 +228,37 @@ impl Service {
     }
 }
 
-/// So long from now.
+/// Returns the instant `ms` milliseconds from now.
 pub(crate) fn soon(ms: u64) -> Instant {
     now() + Duration::from_millis(ms)
 }
 
-/// Later than any test.
+/// Returns a deadline that no test reaches.
 pub(crate) fn far() -> Instant {
     now() + Duration::from_secs(3600)
 }
 
-/// Gone, or a zombie that nobody has waited for yet.
+/// Waits until the process is gone or is a zombie.
 pub(crate) fn until_dead(pid: i32) {
     until("a process to die", || {
         matches!(state(pid), None | Some('Z' | 'X')).then_some(())
     });
 }
 
-/// The keeper of a process: its parent.
+/// Returns the parent of `pid`, which for a command is its keeper.
 pub(crate) fn parent(pid: i32) -> Pid {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
     let parent = stat.rsplit_once(") ").unwrap().1.split(' ').nth(1).unwrap();
     Pid::from_raw(parent.parse().unwrap())
 }
 
-/// What /proc says that it does.
+/// Returns the process state from `/proc`.
 pub(crate) fn state(pid: i32) -> Option<char> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     stat.rsplit_once(") ")?.1.chars().next()
 }
 
-/// Looks until there is something to see.
+/// Calls `poll` until it returns a value, and panics on timeout.
 pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let began = now();
     loop {

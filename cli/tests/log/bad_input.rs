@@ -1,4 +1,5 @@
-//! What is no log, or no longer one: each a clear message with the next step and the right exit code.
+//! Missing, invalid and damaged logs each give a clear message, a next step and the right exit
+//! code.
 
 use super::world::World;
 use crate::shown::Shown as _;
@@ -70,7 +71,7 @@ fn a_log_that_was_cut_off() {
     assert!(said.ends_with("[3]\n"), "{said}");
     assert_eq!(world.document("log verify q").1, 36);
     assert_eq!(world.document("log salvage q new").1, 3);
-    // A length that is no number of blocks.
+    // A length that is not a multiple of the block size.
     std::fs::write(world.path("q"), &bytes[..700_001]).unwrap();
     for verb in ["show q", "verify q"] {
         assert!(
@@ -80,7 +81,8 @@ fn a_log_that_was_cut_off() {
     }
 }
 
-/// Every superblock copy says this in its bytes from 16 on; the sums are made right.
+/// Applies `change` to the given superblock copies, and recomputes their checksums over the bytes
+/// from 16 on.
 fn alter_superblocks(world: &World, copies: &[u64], change: impl Fn(&mut [u8])) {
     let mut bytes = std::fs::read(world.path("q")).unwrap();
     let id = [0_u8; 16];
@@ -88,7 +90,7 @@ fn alter_superblocks(world: &World, copies: &[u64], change: impl Fn(&mut [u8])) 
         let at = usize::try_from(offset).unwrap();
         let place = &mut bytes[at..at + 4096];
         change(place);
-        // A superblock's seed is no log, generation 0, and its offset.
+        // A superblock's checksum is seeded with a zero log id, generation 0 and its offset.
         let mut seeded = id.to_vec();
         seeded.extend_from_slice(&0_u64.to_le_bytes());
         seeded.extend_from_slice(&offset.to_le_bytes());
@@ -100,7 +102,7 @@ fn alter_superblocks(world: &World, copies: &[u64], change: impl Fn(&mut [u8])) 
     std::fs::write(world.path("q"), bytes).unwrap();
 }
 
-/// A reflected CRC of 32 bits, bit by bit.
+/// Computes a reflected 32-bit CRC, bit by bit.
 fn crc(polynomial: u32, bytes: &[u8]) -> u32 {
     !bytes.iter().fold(u32::MAX, |crc, byte| {
         (0..8).fold(crc ^ u32::from(*byte), |crc, _| {
@@ -136,7 +138,7 @@ fn a_log_of_a_newer_format() {
 fn two_owners_at_once() {
     let world = World::with_used_log();
     let copies = counting(&world);
-    // Another node in the second copy, everything else the same.
+    // Give the second copy a different owner, and leave the rest unchanged.
     alter_superblocks(&world, &copies[1..], |place| {
         let node = place
             .windows(4)
@@ -206,7 +208,8 @@ fn without_the_privilege_to_read_it() {
     let nobody = 65534;
     let run = |arguments: &str| {
         let program = format!("{}/qctl", world.directory().display());
-        // By another process: a file that this one has open for writing, or a child of it at its start, cannot be run.
+        // Copy in another process: a file cannot be executed while this process, or a freshly
+        // forked child, has it open for writing.
         let mut copy = std::process::Command::new("cp");
         let copied = copy.args([env!("CARGO_BIN_EXE_qctl"), &program]).status();
         assert!(copied.unwrap().success());

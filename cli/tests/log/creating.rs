@@ -1,4 +1,4 @@
-//! `qctl log create`: a log is made once, and never over something without consent.
+//! `qctl log create`, which never overwrites existing data without confirmation.
 
 use super::world::World;
 use crate::shown::Shown as _;
@@ -186,7 +186,7 @@ fn a_signal_leaves_nothing_of_a_log_that_is_not_finished() {
         .stderr(std::process::Stdio::piped())
         .spawn()
         .unwrap();
-    // It is there from its first block on, and finished with its last.
+    // The file exists once its first block is written, and is complete only after the last.
     while !world.path("q").exists() {
         std::thread::sleep(std::time::Duration::from_millis(1));
     }

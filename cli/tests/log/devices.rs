@@ -8,7 +8,7 @@ use std::io;
 use std::path::Path;
 use std::process::Command;
 
-/// A loop device over a file of the world's, detached with it.
+/// A loop device backed by a file in the test directory, and detached on drop.
 struct Loop {
     node: String,
 }
@@ -35,7 +35,7 @@ impl Loop {
 
 impl Drop for Loop {
     fn drop(&mut self) {
-        // The kernel detaches it when its last user is gone.
+        // The kernel detaches the device once its last user closes it.
         drop(
             Command::new("losetup")
                 .args(["--detach", &self.node])
@@ -65,7 +65,7 @@ fn a_log_takes_all_of_a_device() {
         107,
         "a log is there"
     );
-    // The file below it is in use as long as the device stands on it.
+    // The backing file counts as in use while the device is attached.
     let (plan, code) = world.document("log create disk --yes");
     assert_eq!(code, 107);
     assert!(

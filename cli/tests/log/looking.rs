@@ -1,4 +1,4 @@
-//! `qctl log show`, `verify`, `dump`, `checkpoint` on logs that are whole.
+//! `qctl log show`, `verify`, `dump` and `checkpoint` on intact logs.
 
 use super::world::World;
 use crate::shown::Shown as _;

@@ -1,7 +1,7 @@
-//! `qctl log` as people use it: the real program on files, and what it prints.
+//! End-to-end tests of `qctl log` and its output, on files.
 //!
-//! Each test has a directory of its own. What differs from run to run (ids, times, tokens) is replaced by its name
-//! before it is compared, and every JSON document is held to its schema.
+//! Each test has its own directory. Values that vary between runs (ids, times, tokens) are replaced
+//! by placeholders before comparison, and every JSON document is validated against its schema.
 
 mod bad_input;
 mod creating;

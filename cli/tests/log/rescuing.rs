@@ -1,11 +1,11 @@
-//! Damaged logs: what is said of them, and what can be saved.
+//! Reporting and salvaging damaged logs.
 
 use super::world::World;
 use crate::shown::Shown as _;
 use insta::assert_snapshot;
 use qlog::inspect::Role;
 
-/// A used log whose records 21 on are damaged, with later ones whole.
+/// Creates a used log in which record 39 is damaged and later records are intact.
 fn with_damaged_records() -> World {
     let world = World::with_used_log();
     let log = world.claim(3);

@@ -1,4 +1,4 @@
-//! A directory with a log in it, and `qctl` to run there.
+//! The test fixture: a directory with a log, in which `qctl` runs.
 
 use crate::folder::Folder;
 use crate::shown::Shown;
@@ -7,7 +7,7 @@ use qlog::storage::FileStorage;
 use qlog::{Claim, Fencing, Log, Lsn, Owner, open};
 use std::path::{Path, PathBuf};
 
-/// A folder of a test's own.
+/// A test's private directory.
 pub(crate) struct World {
     folder: Folder,
 }
@@ -29,7 +29,7 @@ impl World {
         }
     }
 
-    /// A world with a new log `q`.
+    /// Creates a world with a new log `q`.
     pub(crate) fn with_log() -> Self {
         let world = Self::new();
         let made = world.output("log create q --size 1MiB --segments 8 --cluster alpha");
@@ -37,7 +37,8 @@ impl World {
         world
     }
 
-    /// Two owners: records 1 to 20 and a checkpoint up to 15, then records 21 to 30 and an object.
+    /// Creates a log with two epochs: records 1 to 20 and a checkpoint at 15, then records 21 to 30
+    /// and an object.
     pub(crate) fn with_used_log() -> Self {
         let world = Self::with_log();
         let log = world.claim(1);
@@ -56,7 +57,7 @@ impl World {
         world
     }
 
-    /// The log `q`, claimed by this node.
+    /// Opens the log `q` and claims it for `node`.
     pub(crate) fn claim(&self, node: u32) -> Log<FileStorage> {
         let storage = FileStorage::open_for_writing(&self.path("q")).unwrap();
         let owner = Owner { node, key: 0xa7 };
@@ -70,7 +71,7 @@ impl World {
         self.folder.file(name)
     }
 
-    /// What the log `q` is.
+    /// Inspects the log `q`.
     pub(crate) fn description(&self) -> Description {
         let storage = FileStorage::open(&self.path("q")).unwrap();
         inspect(&storage, &mut |_, _| {}).log.unwrap()
@@ -87,7 +88,7 @@ impl World {
     }
 }
 
-/// The text without what differs from run to run: ids of logs, and tokens.
+/// Replaces log ids and tokens, which vary between runs, with placeholders.
 fn stable(text: &str) -> String {
     let is_hex = |word: &str, length: usize| {
         word.len() == length && word.chars().all(|c| c.is_ascii_hexdigit())

@@ -1,4 +1,4 @@
-//! What the nodes of a cluster of two read.
+//! Seeds for the datagrams, invitations and replicas of a two-node cluster.
 
 use super::{Seeds, named};
 use quorum_core::database::{Database, Effect, Transaction, Value, What};
@@ -54,7 +54,7 @@ pub(super) fn cluster_datagram() -> Seeds {
 }
 
 pub(super) fn cluster_invitation() -> Seeds {
-    // An array of three: addresses, a fingerprint of 32 bytes, a secret of 16.
+    // A three-element CBOR array: addresses, a 32-byte fingerprint and a 16-byte secret.
     let mut fields = vec![0x83, 0x82];
     for address in ["10.0.0.1:3344", "[fd00::1]:3344"] {
         fields.push(0x60 + u8::try_from(address.len()).unwrap_or_default());
@@ -91,7 +91,7 @@ pub(super) fn cluster_copy() -> Seeds {
     let mut database = Database::new();
     let mut copy = |transaction: &Transaction| {
         let bytes = database.to_bytes();
-        // The body makes the sum at the end itself.
+        // Omit the trailing checksum, which the harness computes.
         let snapshot = bytes
             .split_last_chunk::<4>()
             .map_or(&[][..], |(all, _)| all);

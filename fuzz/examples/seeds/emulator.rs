@@ -1,4 +1,4 @@
-//! Units that have been used, and schedules of faults as they are written.
+//! Seeds for logical unit state images and fault schedules.
 
 use super::{Seeds, named};
 use scsi::logical_unit::{Behaviour, Config, LogicalUnit, MemoryMedia, Nexus};
@@ -10,7 +10,7 @@ use scsi::wire::transport_id::TransportId;
 /// A command and its data.
 type Sent = (Cdb, Vec<u8>);
 
-/// Units on which something is registered, held, reserved, waiting or queued.
+/// Returns images of units with registrations, reservations, pending attentions or queued commands.
 pub(crate) fn logical_unit() -> Seeds {
     let nexus = |n: u8| Nexus::new(TransportId::Sas([n; 8]), 1);
     let register = BasicList {
@@ -90,7 +90,7 @@ pub(crate) fn logical_unit() -> Seeds {
     ])
 }
 
-/// Every word of the language.
+/// Returns schedules that cover the keywords of the fault language.
 pub(crate) fn schedule() -> Seeds {
     let text = |text: &str| text.as_bytes().to_vec();
     named(vec![

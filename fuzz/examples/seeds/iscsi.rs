@@ -1,4 +1,4 @@
-//! iSCSI: units of the protocol, texts of a negotiation, a whole session.
+//! Seeds for iSCSI: PDUs, negotiation texts and a complete session.
 
 use super::{Seeds, named};
 use scsi::iscsi::pdu::{
@@ -18,7 +18,7 @@ fn login() -> Request {
         next: Some(Stage::FullFeature),
         isid: Isid([0x80, 1, 2, 3, 4, 5]),
         cmd_sn: Serial(1),
-        // Without digests, so that what a fuzzer makes of the rest still arrives.
+        // Use no digests, so that mutated PDUs are still accepted.
         text: b"InitiatorName=iqn.a\0TargetName=iqn.t\0InitialR2T=No\0".to_vec(),
         ..LoginRequest::default()
     })

@@ -1,11 +1,11 @@
-//! Logs at work, as pictures.
+//! Seeds with images of logs at various stages of use.
 
 use super::{Seeds, named};
 use fuzz::{Picture, Rights};
 use qlog::storage::MemoryStorage;
 use qlog::{Claim, Cluster, Fencing, Format, Log, Owner};
 
-/// The smallest blocks, and a ring that few records go round.
+/// A format with the smallest block size, and a ring that wraps after a few records.
 const LOG: Format = Format {
     block_bytes: 256,
     segments: 6,
@@ -63,7 +63,7 @@ pub(crate) fn log_image() -> Seeds {
     log.append_durable(b"behind both").expect("room");
     log.park().expect("the mark");
     seeds.push(("parked", picture(Rights::ALL)));
-    // What a disk does to it by itself: a flipped bit, a page that is gone.
+    // Damage that a disk can cause: a flipped bit and an unreadable page.
     let mut flipped = picture(Rights(0));
     let frame = flipped
         .image
@@ -74,7 +74,7 @@ pub(crate) fn log_image() -> Seeds {
     let mut bad_page = picture(Rights(0));
     bad_page.unreadable = Some(9);
     seeds.push(("bad_page", bad_page));
-    // What it does not do by itself, but whoever forges the sums.
+    // Damage that requires forged checksums.
     let mut shadow = picture(Rights::ALL);
     let head = shadow
         .image

@@ -1,8 +1,8 @@
-//! Writes the first corpus: the answers of ordinary disks, by the values they stand for; units that have
-//! been used; schedules as they are written; logs at work.
+//! Writes the seed corpus: typical disk responses built from typed values, logical unit states,
+//! fault schedules and log images.
 //!
-//! `cargo run -p fuzz --example seeds`, after a format was added; files that are there already and are
-//! not among these are left alone.
+//! Run `cargo run -p fuzz --example seeds` after adding a format. Other files in the corpus are
+//! left untouched.
 
 mod cluster;
 mod emulator;

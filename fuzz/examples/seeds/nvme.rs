@@ -63,7 +63,7 @@ pub(crate) fn nvme_command() -> Seeds {
     commands.into_iter().map(seed).collect()
 }
 
-/// The body extends what is cut off behind the last byte that is not zero.
+/// Strips trailing zeros, which the harness adds back.
 pub(crate) fn shortened(mut structure: Vec<u8>) -> Vec<u8> {
     while structure.last() == Some(&0) {
         structure.pop();

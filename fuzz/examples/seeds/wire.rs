@@ -1,4 +1,4 @@
-//! Answers of ordinary disks, and parameter lists, by the values they stand for.
+//! Seeds for typical disk responses and parameter lists, built from typed values.
 
 use super::{Seeds, named};
 use scsi::reservation::{Key, Reservation, ReservationType, TypeMask};
@@ -178,7 +178,7 @@ pub(crate) fn mode() -> Seeds {
             ..ControlPage::default()
         }),
     };
-    // A page with a subpage, which is stepped over.
+    // A page with a subpage, which the parser skips.
     let subpage = vec![15, 0, 0, 0, 0x4a, 1, 0, 8, 0, 0, 0, 0, 0, 0, 0, 0];
     named(vec![
         ("six", data.emit(ModeForm::Six)),

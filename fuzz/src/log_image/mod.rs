@@ -1,11 +1,12 @@
-//! The body over images of `qlog`: what a disk may hold where a log is looked for.
+//! The harness for `qlog` images: arbitrary disk contents where a log is expected.
 //!
 //! ```text
-//! input ─picture─► image ─right_sums─► image whose sums are right, as far as the input asks for that ─► everything that reads
+//! input ─sparse_image─► image ─checksums─► image with selected checksums fixed ─► all readers
 //! ```
 //!
-//! An image is mostly zeros, and almost every change of it is stopped by the first sum. So an input is a short
-//! [`picture`] of an image, and says which sums are made right again after it was drawn: what is behind a sum is reached.
+//! An image is mostly zeros, and the first checksum would reject almost every mutation. The input
+//! is therefore a compact [`sparse_image`], which also selects the checksums to recompute. This
+//! lets the fuzzer reach the code behind each checksum.
 
 mod picture;
 mod right_sums;
@@ -19,7 +20,7 @@ use qlog::{Claim, Entry, Fencing, Format, Lsn, Owner, Replay, SalvageError, Writ
 use std::sync::Arc;
 use storage::Image;
 
-/// What an open was told, and held to it: numbers without a gap, behind the checkpoint.
+/// Collects the replayed data, and asserts that LSNs follow the checkpoint without gaps.
 #[derive(Default, PartialEq, Eq, Debug)]
 struct Told {
     checkpoint: Option<(Lsn, Vec<u8>)>,
@@ -45,8 +46,8 @@ impl Replay for Told {
     }
 }
 
-/// Any image opens to a log or an error, in bounded time and memory; so do the looks of an operator, and a rescue. What
-/// opens can be claimed and written, and is found again with what was written; or the claim is refused.
+/// Checks that opening, inspecting and salvaging any image succeeds or fails in bounded time and
+/// memory. If the log opens, either the claim is refused, or new writes are found by the next open.
 pub fn log_image(data: &[u8]) -> bool {
     let Some(picture) = Picture::parse(data) else {
         return false;
@@ -89,7 +90,7 @@ pub fn log_image(data: &[u8]) -> bool {
     opens
 }
 
-/// Show, verify and dump.
+/// Exercises the code behind `show`, `verify` and `dump`.
 fn looked_at(image: &Image, opens: bool) {
     let inspection = inspect::inspect(image, &mut |done, all| assert!(done <= all));
     assert_eq!(
@@ -110,7 +111,7 @@ fn looked_at(image: &Image, opens: bool) {
     if let Ok(items) = inspect::dump(image, Lsn(0)..Lsn(u64::MAX)) {
         let mut left = image.len();
         for item in items {
-            // Every item takes bytes of the image.
+            // Every item occupies at least one byte of the image.
             let takes = match item {
                 Item::Record { bytes, .. } => 1 + bytes.len(),
                 Item::EpochStart { .. } | Item::Seal { .. } | Item::Damage { .. } => 1,
@@ -123,7 +124,7 @@ fn looked_at(image: &Image, opens: bool) {
     image.was_read_within_bounds("a dump");
 }
 
-/// A rescue into memory. What does open is rescued whole.
+/// Salvages the image into memory. A log that opens must be salvaged completely.
 fn rescued(image: &Image, told: &Told, opens: bool) {
     let new = Arc::new(MemoryStorage::new(RESCUE_BYTES, 256));
     let salvaged = qlog::salvage(image, Arc::clone(&new), RESCUE, &mut |_| {});
@@ -144,7 +145,7 @@ fn rescued(image: &Image, told: &Told, opens: bool) {
         Err(SalvageError::Source(error)) => {
             assert!(!opens, "it opens, and not for a rescue: {error}");
         }
-        // The new log is smaller than what the image may hold.
+        // The new log may be too small for the image's contents.
         Err(SalvageError::Write(
             WriteError::Full { .. } | WriteError::NoChunks { .. } | WriteError::TooLarge { .. },
         )) => {}
@@ -155,7 +156,7 @@ fn rescued(image: &Image, told: &Told, opens: bool) {
     }
 }
 
-/// Where rescues go.
+/// The format of the salvage destination.
 const RESCUE: Format = Format {
     block_bytes: 256,
     segments: 4,
@@ -167,8 +168,9 @@ const RESCUE: Format = Format {
 };
 const RESCUE_BYTES: usize = 264 << 10;
 
-/// The next epoch on it: what was there and what is added are found by the next open. Where sums were forged, superblocks
-/// may say what no owner says, and the claim or the next open may refuse.
+/// Claims a new epoch, appends a record, and checks that the next open finds both old and new data.
+/// With forged checksums, superblocks may hold values that no owner writes, so the claim or the
+/// next open may fail.
 fn goes_on(image: &Image, told: &Told, is_forged: bool) {
     let storage = Arc::new(MemoryStorage::from_image(image.bytes().to_vec(), 256));
     let found = qlog::open(Arc::clone(&storage), &mut ()).expect("it has just opened");

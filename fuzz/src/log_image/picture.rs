@@ -1,30 +1,30 @@
-//! An input of the target: a short form of a mostly empty image, and what is to be made right in it.
+//! The fuzz input: a compact encoding of a mostly empty image, and the checksums to fix in it.
 //!
 //! ```text
 //! rights (1) │ length (1, in 4096 bytes) │ unreadable (1, in 4096 bytes, 0 none) │ run, run, …
 //! run: zeros (2, in 8 bytes) │ count (1) │ count bytes
 //! ```
 
-/// Which sums are made right after the image was drawn: whoever attacks can work them out as well.
+/// The set of checksums to recompute after decoding the image, as an attacker could.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rights(pub u8);
 
 impl Rights {
-    /// Superblocks.
+    /// Superblock checksums.
     pub const SUPERBLOCKS: Self = Self(1);
-    /// Heads of segments and of shadow slots.
+    /// Checksums of segment heads and shadow slot heads.
     pub const HEADS: Self = Self(2);
-    /// Headers of frames.
+    /// Frame header checksums.
     pub const HEADERS: Self = Self(4);
-    /// What a frame says of the one before it.
+    /// Each frame's link to the previous frame.
     pub const CHAINS: Self = Self(8);
-    /// Bodies.
+    /// Frame body checksums.
     pub const BODIES: Self = Self(16);
-    /// Catalogues, as superblocks refer to them.
+    /// Catalogue checksums, which are stored in superblocks.
     pub const CATALOGUES: Self = Self(32);
-    /// Chunks, as catalogues refer to them.
+    /// Chunk checksums, which are stored in catalogues.
     pub const CHUNKS: Self = Self(64);
-    /// All.
+    /// All checksums.
     pub const ALL: Self = Self(127);
 
     pub(super) const fn has(self, other: Self) -> bool {
@@ -32,16 +32,16 @@ impl Rights {
     }
 }
 
-/// The unit of lengths, and of what cannot be read.
+/// The unit of image lengths and unreadable ranges, in bytes.
 pub(super) const PAGE: usize = 4096;
 const ZEROS_UNIT: usize = 8;
-/// A shorter gap is cheaper as bytes.
+/// The shortest gap of zeros that ends a run. Shorter gaps are cheaper to store literally.
 const GAP_MIN: usize = 16;
 
-/// An image, and what is done to it.
+/// A log image, with the checksum fixes and the read fault to apply.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Picture {
-    /// What is made right.
+    /// The checksums to recompute.
     pub rights: Rights,
     /// The page that cannot be read.
     pub unreadable: Option<usize>,
@@ -50,7 +50,7 @@ pub struct Picture {
 }
 
 impl Picture {
-    /// The picture in these bytes. What does not fit is left out.
+    /// Decodes a fuzz input, ignoring bytes that fall outside the image.
     pub(super) fn parse(data: &[u8]) -> Option<Self> {
         let (&[rights, pages, unreadable], mut rest) = data.split_first_chunk()?;
         let mut image = vec![0; usize::from(pages) * PAGE];
@@ -72,10 +72,10 @@ impl Picture {
         })
     }
 
-    /// Bytes that [`super::log_image`] takes for this picture.
+    /// Encodes the image as input for [`super::log_image`].
     ///
     /// # Panics
-    /// When the image is longer than 255 pages.
+    /// Panics if the image is longer than 255 pages.
     pub fn emit(&self) -> Vec<u8> {
         let byte = |number: usize| u8::try_from(number).expect("at most 255 pages");
         let mut out = vec![
@@ -94,7 +94,8 @@ impl Picture {
                 .windows(GAP_MIN)
                 .position(|gap| gap.iter().all(|byte| *byte == 0));
             let count = gap.unwrap_or(bytes.len()).min(usize::from(u8::MAX));
-            // The next run begins where zeros are counted from: at a multiple of the unit behind this one.
+            // Round up, so that the next run starts at a multiple of the unit in which zeros are
+            // counted.
             let count = count.next_multiple_of(ZEROS_UNIT).min(248).min(bytes.len());
             out.extend_from_slice(&u16::try_from(units).unwrap_or(u16::MAX).to_le_bytes());
             out.push(byte(count));

@@ -1,5 +1,5 @@
-//! Makes the sums of an image right: a second implementation of where `qlog/FORMAT.md` puts them, and of what they cover,
-//! which knows nothing of `qlog`'s code.
+//! Recomputes the checksums of an image. Their locations and coverage are implemented from
+//! `qlog/FORMAT.md`, independently of `qlog`'s code.
 
 use super::picture::Rights;
 
@@ -8,10 +8,11 @@ const SUPERBLOCKS: usize = 8;
 const HEAD: usize = 128;
 const HEADER: usize = 64;
 const SHADOW_HEAD: usize = 64;
-/// Segments of a ring, frames of a segment, chunks of a catalogue: beyond that nothing is made right.
+/// Maximum number of segments per ring, frames per segment or chunks per catalogue to fix.
 const MOST: usize = 64;
 
-/// Makes right what is asked for. What is not where it could be is left as it is.
+/// Recomputes the checksums selected by `rights`. Structures at invalid locations are left
+/// unchanged.
 pub(super) fn make(image: &mut [u8], rights: Rights) {
     let length = image.len() / SUPERBLOCK * SUPERBLOCK;
     let Some(behind) = length.checked_sub(SUPERBLOCKS * SUPERBLOCK) else {
@@ -42,7 +43,7 @@ pub(super) fn make(image: &mut [u8], rights: Rights) {
     }
 }
 
-/// What of a superblock says where things are.
+/// The superblock fields that describe the region's layout.
 struct Layout {
     id: [u8; 16],
     block: usize,
@@ -111,7 +112,8 @@ impl Layout {
         }
     }
 
-    /// A frame that stands here, and whose home is there; its bytes, when it is all in the image.
+    /// Fixes the frame stored at `at`, whose offset in its segment is `home`. Returns its length if
+    /// it lies entirely within the image.
     fn frame(&self, image: &mut [u8], at: usize, home: usize, rights: Rights) -> Option<usize> {
         let body = usize::try_from(get32(image, at + 8)?).ok()?;
         let end = (at + HEADER).checked_add(body)?;
@@ -168,7 +170,7 @@ impl Layout {
         }
     }
 
-    /// The two catalogues that the superblock here refers to.
+    /// Fixes the two catalogues that the superblock refers to.
     fn catalogues(&self, image: &mut [u8], superblock: usize, rights: Rights) {
         for reference in [superblock + 192, superblock + 216] {
             let Some(slot) = get32(image, reference + 12).and_then(|slot| slot.checked_sub(1))
@@ -192,8 +194,8 @@ impl Layout {
         }
     }
 
-    /// The chunks of the objects in a catalogue: version (4), number, first LSN (8 each), then two that may be there,
-    /// then the named ones.
+    /// Fixes the chunk checksums of a catalogue's objects. The layout is: version (4 bytes), number
+    /// and first LSN (8 each), two optional objects, then the named objects.
     fn chunks(&self, image: &mut [u8], catalogue: std::ops::Range<usize>, first: usize) {
         let mut at = catalogue.start + 20;
         for _ in 0..2 {
@@ -213,7 +215,8 @@ impl Layout {
         }
     }
 
-    /// LSN (8), bytes (4), then index, CRC-32, CRC-32C (4 each) of each chunk; where it ends.
+    /// Fixes one object entry and returns its end offset. The layout is: LSN (8 bytes), length (4),
+    /// then each chunk's index, CRC-32 and CRC-32C (4 each).
     fn object(&self, image: &mut [u8], at: usize, end: usize, first: usize) -> usize {
         let bytes = get32(image, at + 8).unwrap_or_default() as usize;
         let (mut at, mut left) = (at + 12, bytes);
@@ -244,7 +247,7 @@ fn seed(id: &[u8; 16], generation: u64, offset: usize) -> [u8; 32] {
     seed
 }
 
-/// CRC-32 and CRC-32C.
+/// Returns the CRC-32 and the CRC-32C.
 fn sums(seed: &[u8], content: &[u8]) -> (u32, u32) {
     let mut crc32 = crc32fast::Hasher::new();
     crc32.update(seed);

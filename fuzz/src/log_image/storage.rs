@@ -1,4 +1,4 @@
-//! A region that is looked at: an image with a page that cannot be read, and a bound of what may be read of it.
+//! Read-only storage over an image, with an optional unreadable page and a limit on the bytes read.
 
 use super::picture::{PAGE, Picture};
 use super::right_sums;
@@ -35,7 +35,8 @@ impl Image {
         self.unreadable.is_some()
     }
 
-    /// Time is what is read: no image makes anybody read it over and over. Counts from the last time.
+    /// Asserts that the bytes read since the last call are within the limit. This stands in for a
+    /// time limit: no image may cause endless rereading.
     pub(super) fn was_read_within_bounds(&self, who: &str) {
         let read = self.read.swap(0, Ordering::Relaxed);
         let bound = TIMES * (self.bytes.len() as u64 + PAGE as u64);
@@ -47,8 +48,8 @@ impl Image {
     }
 }
 
-/// An image may be read so many times over: a segment for each of 16 that could be the one before it, and for each kind
-/// of look.
+/// How many times the image may be read in full. A segment may be read once for each of 16 possible
+/// predecessors, and for each kind of check.
 const TIMES: u64 = 64;
 
 impl Storage for Image {

@@ -17,15 +17,16 @@ use std::ops::Range;
 /// One of the four catalogue places.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Catalogue {
-    /// 0 to 3: even epochs write the first two in turn, odd ones the others.
+    /// The index, 0 to 3. Even epochs alternate between the first two places, and odd epochs
+    /// between the others.
     pub place: u64,
-    /// From the start of the region.
+    /// The byte offset in the region.
     pub offset: u64,
-    /// Its number, when the superblock names it: catalogues are counted.
+    /// The catalogue's sequence number, if the superblock refers to it.
     pub number: Option<u64>,
-    /// It is the newest that the superblock names.
+    /// Whether this is the superblock's newest catalogue.
     pub newest: bool,
-    /// How it is.
+    /// The catalogue's health.
     pub health: Health,
 }
 
@@ -44,17 +45,18 @@ impl Catalogue {
 pub struct Content {
     /// `checkpoint`, `previous checkpoint`, or an object's name.
     pub name: String,
-    /// It is a named object.
+    /// Whether this is a named object rather than a checkpoint.
     pub is_object: bool,
-    /// Of a checkpoint: the last record it covers. Of an object: the last one when it was written.
+    /// For a checkpoint, the last record that it covers. For an object, the last record when it was
+    /// written.
     pub lsn: Lsn,
-    /// Its size.
+    /// The size in bytes.
     pub bytes: u32,
-    /// Chunks that it takes.
+    /// The number of chunks used.
     pub chunks: usize,
-    /// From the start of the region: its first chunk.
+    /// The byte offset of the first chunk in the region.
     pub offset: u64,
-    /// How it is.
+    /// The health of the stored data.
     pub health: Health,
 }
 
@@ -69,28 +71,28 @@ impl Content {
     }
 }
 
-/// Room for checkpoints and objects.
+/// Usage of the space for checkpoints and objects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Chunks {
-    /// All.
+    /// The total number of chunks.
     pub all: u32,
-    /// Those that a catalogue which serves refers to.
+    /// The number of chunks that the catalogue in use refers to.
     pub used: u32,
 }
 
 impl Chunks {
-    /// Those that the next checkpoint may use.
+    /// Returns the number of chunks available to the next checkpoint.
     #[must_use]
     pub const fn free(self) -> u32 {
         self.all.saturating_sub(self.used)
     }
 }
 
-/// A list of what is stored, and what may have changed since it was written.
+/// A readable catalogue, and which of its entries may be out of date.
 pub(crate) struct Stored {
     shared: Frame,
     list: List,
-    /// Why the newest list does not serve, where this is another.
+    /// Why the newest catalogue is unusable, if `list` is an older one.
     lost: Option<OpenError>,
     objects_changed: bool,
     checkpoint_changed: bool,
@@ -101,16 +103,16 @@ impl Stored {
         self.list.objects.iter()
     }
 
-    /// An object may be older than its owner knows.
+    /// Returns whether an object may be older than the version that was last stored.
     pub(crate) const fn are_older(&self) -> bool {
         self.objects_changed
     }
 }
 
-/// Behind what is wrong.
+/// Suffix for a damage message when an older catalogue is used.
 const OLDER: &str = "; what is still listed may be older than what was stored last";
 
-/// The newest list that can be read.
+/// Loads the newest readable catalogue.
 pub(crate) fn stored<S: Storage>(storage: &S) -> Result<Stored, OpenError> {
     let superblock = roots::newest(storage, Guards::ALL_ON, &mut Vec::new())?;
     let shared = Frame::of(&superblock, Guards::ALL_ON);
@@ -129,7 +131,7 @@ pub(crate) fn stored<S: Storage>(storage: &S) -> Result<Stored, OpenError> {
             (Err(error), None) => return Err(error),
             (Err(error), Some(previous)) => Stored {
                 lost: Some(error),
-                // A catalogue is written for a checkpoint or for an object.
+                // Each catalogue is written for either a checkpoint or an object.
                 objects_changed: previous.number < superblock.objects,
                 checkpoint_changed: newest.number != superblock.objects,
                 ..whole(read_catalogue(storage, &shared, previous)?)
@@ -143,23 +145,23 @@ pub(crate) fn stored<S: Storage>(storage: &S) -> Result<Stored, OpenError> {
     Ok(stored)
 }
 
-/// Which bytes beside the log are wanted.
+/// Selects a checkpoint or object to extract.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Which<'a> {
     /// The newest checkpoint.
     Checkpoint,
-    /// The one before it.
+    /// The previous checkpoint.
     Previous,
     /// The object of this name.
     Object(&'a str),
 }
 
-/// Reads a checkpoint or an object as it is, with its LSN; `None` when there is none. Unlike opening, it puts no other
-/// one in the place of a damaged one, and does not care about the records.
+/// Reads a checkpoint or object with its LSN, or returns `None` if it does not exist. Unlike
+/// opening, this ignores the records and never falls back to an older version.
 ///
 /// # Errors
-/// When there is no superblock that counts, or what is wanted is damaged, cannot be read, or may have been replaced by a
-/// newer one that is lost.
+/// Fails if there is no valid superblock, or if the requested data is damaged, unreadable, or may
+/// have been replaced by a newer version that is lost.
 pub fn extract<S: Storage>(
     storage: &S,
     which: Which<'_>,

@@ -1,7 +1,7 @@
-//! Every frame that a log still holds, as items in order: for an operator who looks into it.
+//! Lists every frame that a log still holds, in order, for an operator to inspect.
 //!
-//! It goes on behind damage, which is an item too, and shows records that a checkpoint covers. What an owner
-//! that had been deposed wrote behind the cut is not shown: it is void.
+//! The dump reports damage as an item and continues past it. It includes records that a checkpoint
+//! covers, but not the void frames that a deposed owner wrote after the cut.
 
 use super::segments::{self, Chapter, EpochStarted, Walk};
 use crate::error::OpenError;
@@ -13,53 +13,53 @@ use crate::storage::Storage;
 use std::collections::VecDeque;
 use std::ops::Range;
 
-/// Something that a log holds.
+/// One entry of a dump.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Item {
     /// A record.
     Record {
-        /// Its number.
+        /// The record's LSN.
         lsn: Lsn,
         /// The epoch that wrote it.
         epoch: Epoch,
-        /// The use of the segment that it is in.
+        /// The generation of the containing segment.
         generation: Generation,
-        /// Where its frame begins, from the start of the region.
+        /// The frame's byte offset in the region.
         offset: u64,
-        /// What was appended.
+        /// The record's payload.
         bytes: Vec<u8>,
     },
     /// An epoch begins.
     EpochStart {
-        /// The next record.
+        /// The LSN of the next record.
         lsn: Lsn,
-        /// The use of the segment that it is in.
+        /// The generation of the containing segment.
         generation: Generation,
-        /// Where its segment or its frame begins, from the start of the region.
+        /// The byte offset in the region of the segment or frame that starts the epoch.
         offset: u64,
-        /// Whose, and where the epochs before were cut.
+        /// The epoch's owner and cut.
         started: EpochStarted,
     },
-    /// A proof behind the last record, for when nobody writes.
+    /// An empty frame, written when the log is idle to prove that the last record was flushed.
     Seal {
-        /// The next record.
+        /// The LSN of the next record.
         lsn: Lsn,
         /// The epoch that wrote it.
         epoch: Epoch,
-        /// The use of the segment that it is in.
+        /// The generation of the containing segment.
         generation: Generation,
-        /// Where its frame begins, from the start of the region.
+        /// The frame's byte offset in the region.
         offset: u64,
     },
-    /// Frames are damaged here.
+    /// A range of damaged frames.
     Damage {
         /// The first record that is lost.
         lsn: Lsn,
-        /// The use of the segment that it is in.
+        /// The generation of the containing segment.
         generation: Generation,
-        /// Where, in bytes from the start of the region.
+        /// The damaged range, in bytes from the start of the region.
         range: Range<u64>,
-        /// The record that is read next.
+        /// The LSN at which the dump resumes in this segment, if any.
         resumed_at: Option<Lsn>,
     },
 }
@@ -71,7 +71,8 @@ pub struct Dump<'a, S> {
     chapters: VecDeque<Chapter>,
     present: Option<Present<'a, S>>,
     wanted: Range<Lsn>,
-    /// All records before it are missed where they are not: they were durable, and no checkpoint covers them.
+    /// Missing records below this LSN count as damage, because they were durable and no checkpoint
+    /// covers them.
     durable: Lsn,
 }
 
@@ -79,9 +80,9 @@ struct Present<'a, S> {
     chapter: Chapter,
     reader: SegmentReader<'a, S>,
     walk: Walk,
-    /// Records of a frame that were not handed out yet.
+    /// The current frame's records that have not been yielded yet.
     pending: Option<Pending>,
-    /// Of the last segment: the records before it are missed.
+    /// In the last segment, missing records below this LSN count as damage. Otherwise 0.
     durable: Lsn,
 }
 
@@ -92,12 +93,12 @@ struct Pending {
     at: usize,
 }
 
-/// The items of a log from the record `wanted.start` on and before `wanted.end`, in order. Memory is bounded by a
-/// segment's window and one frame. Pass [`crate::storage::CheckedReads`] and check it after each
-/// item, or a read that has timed out appears as damage.
+/// Returns the log's items in the LSN range `wanted`, in order. Memory use is bounded by a segment
+/// window and one frame. Pass [`crate::storage::CheckedReads`] and check it after each item, or a
+/// read that timed out will appear as damage.
 ///
 /// # Errors
-/// When there is no superblock that counts.
+/// Fails if there is no valid superblock.
 pub fn dump<S: Storage>(storage: &S, wanted: Range<Lsn>) -> Result<Dump<'_, S>, OpenError> {
     let superblock = roots::newest(storage, Guards::ALL_ON, &mut Vec::new())?;
     let shared = Frame::of(&superblock, Guards::ALL_ON);
@@ -262,12 +263,13 @@ impl<S: Storage> Present<'_, S> {
         Some(item)
     }
 
-    /// What stands where no frame verifies; nothing where a segment simply ends.
+    /// Returns the damage at a position where no frame verifies, or `None` if the segment just ends
+    /// there.
     fn damage(&mut self, end: u64) -> Option<Item> {
         let (from, lsn) = (self.walk.at, self.walk.expected.lsn);
         let resumed = self.walk.resume(&mut self.reader).filter(|at| *at < end);
         if resumed.is_none() {
-            // The segment's walk is over.
+            // Nothing more can be read from this segment.
             self.walk.at = end;
             if self.chapter.sealed.is_none() && lsn >= self.durable {
                 return None;

@@ -1,57 +1,57 @@
-//! How a part is.
+//! Health verdicts for the parts of a region.
 
 use crate::error::Corrupt;
 use std::ops::Range;
 
-/// How a part of a region is.
+/// The health of one part of a region.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Health {
-    /// As it was written; or it holds nothing that anybody needs.
+    /// The part is intact, or holds nothing that is needed.
     Good,
-    /// Damaged, and nothing is lost by it: something else serves.
+    /// The part is damaged, but redundancy prevents any loss.
     Degraded {
-        /// What is wrong, and what serves.
+        /// A description of the damage and of the fallback.
         why: String,
     },
-    /// Something that was acknowledged is damaged.
+    /// Acknowledged data is damaged.
     Corrupt {
-        /// What is wrong.
+        /// A description of the damage.
         why: String,
-        /// Where, in bytes from the start of the region.
+        /// The damaged range, in bytes from the start of the region.
         range: Range<u64>,
-        /// What to do.
+        /// The recommended action.
         advice: &'static str,
     },
 }
 
-/// For records.
+/// Advice for damaged records.
 pub(super) const SALVAGE: &str = "`qctl log salvage` copies what is good before it to a new log";
-/// For a checkpoint that nothing serves for, and what it needs.
+/// Advice for a damaged checkpoint, or metadata that it needs, when there is no fallback.
 pub(super) const RESTORE: &str = "restore the region from a copy";
-/// For an object.
+/// Advice for a damaged object.
 pub(super) const STORE_AGAIN: &str = "its owner has to store it again";
 
 impl Health {
-    /// Is there nothing to be said?
+    /// Returns whether no problem was found.
     #[must_use]
     pub const fn is_good(&self) -> bool {
         matches!(self, Self::Good)
     }
 
-    /// Is something lost?
+    /// Returns whether data has been lost.
     #[must_use]
     pub const fn is_corrupt(&self) -> bool {
         matches!(self, Self::Corrupt { .. })
     }
 
-    /// Degraded, unless it is worse already.
+    /// Marks the part as degraded, unless it already has a problem.
     pub(super) fn degrade(&mut self, why: String) {
         if self.is_good() {
             *self = Self::Degraded { why };
         }
     }
 
-    /// What opening refused it for.
+    /// Marks the part with the corruption that made opening fail.
     pub(super) fn corrupt(&mut self, found: &Corrupt) {
         *self = Self::lost(found.what.clone(), found.range.clone(), SALVAGE);
     }
@@ -61,13 +61,13 @@ impl Health {
     }
 }
 
-/// A part: what, where, and how it is.
+/// A part of a region, with its location and health.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Part {
-    /// Its name for people: `superblock slot 1 bank 0 copy 1`, `segment 2`.
+    /// A display name, such as `superblock slot 1 bank 0 copy 1` or `segment 2`.
     pub name: String,
-    /// Bytes from the start of the region; of an object, its first chunk.
+    /// The byte range in the region. For an object, it starts at the first chunk.
     pub range: Range<u64>,
-    /// How it is.
+    /// The part's health.
     pub health: Health,
 }

@@ -1,21 +1,23 @@
-//! The health of every part of a region, for people: which copies are good, what each segment holds.
+//! Reports the health of every part of a region to operators: which copies are intact, and what
+//! each segment holds.
 //!
 //! ```text
-//! superblock copies ─► the one that counts ─► segments, shadow slots │ catalogues ─► checkpoints, objects
-//!                                                    └───────────┬─────────────┘
-//!                            open (the judge) ─► notes, damage ──┴─► a health for each part
+//! superblock copies ─► newest ─► segments, shadow slots │ catalogues ─► checkpoints, objects
+//!                                           └───────────┬─────────────┘
+//!                               open ─► notes, damage ──┴─► a health for each part
 //! ```
 //!
-//! Each part is looked at for itself, also the parts that a reader would not need today; then [`crate::open`] is asked
-//! as it stands, since there is one decision table and not two: what it finds damaged is damaged here, and only a
-//! region that it opens is called usable.
+//! Each part is checked on its own, including parts that a reader would not currently need. The
+//! final verdict comes from [`crate::open`], so that there is only one decision table: damage that
+//! it finds is reported here, and a region is usable only if it opens.
 //!
 //! Invariants:
-//! * nothing is written;
-//! * any image has a description: what cannot be read or believed is a health, never an error or a panic;
-//! * memory is bounded by one window of a segment and one object, whatever the image says.
+//! * Nothing is written.
+//! * Every image gets a description. Unreadable or invalid data affects a part's health, and never
+//!   causes an error or a panic.
+//! * Memory use is bounded by one segment window and one object, regardless of the image.
 //!
-//! What it never does: decide what is acknowledged. That is `recover`.
+//! This module never decides which records were acknowledged. That is the job of `recover`.
 
 mod contents;
 mod dump;
@@ -41,63 +43,63 @@ use crate::storage::{CheckedReads, Storage};
 use crate::superblock::{Cluster, Parked};
 use watched::Watched;
 
-/// Told how many bytes were read, and how many there are to read: the second is a good guess.
+/// A callback that receives the number of bytes read and the estimated total.
 pub type Progress<'a> = &'a mut (dyn FnMut(u64, u64) + Send);
 
-/// Everything that is known of a region.
+/// The result of inspecting a region.
 #[derive(Debug)]
 pub struct Inspection {
-    /// Bytes of the storage that was looked at.
+    /// The size of the inspected storage in bytes.
     pub storage_bytes: u64,
     /// Every superblock place.
     pub superblocks: Vec<SuperblockCopy>,
-    /// What the superblock that counts leads to; none when none counts.
+    /// The log that the newest superblock describes, or `None` if no superblock is valid.
     pub log: Option<Description>,
-    /// Why the region does not open; none when it does.
+    /// The error from opening the region, or `None` if it opens.
     pub refused: Option<OpenError>,
-    /// What was found at opening and did no harm.
+    /// Harmless findings from opening the region.
     pub notes: Vec<Note>,
 }
 
-/// A log.
+/// The description of a log.
 #[derive(Debug)]
 pub struct Description {
     /// The log's own id.
     pub id: LogId,
-    /// Its sizes.
+    /// The log's geometry.
     pub format: Format,
-    /// What the cluster wrote at creation.
+    /// The cluster information stored at creation.
     pub cluster: Cluster,
-    /// The number of the superblock that counts.
+    /// The number of the superblock in effect.
     pub superblock: u64,
     /// The last epoch that was claimed; 0 when none was.
     pub epoch: Epoch,
-    /// Who claimed it.
+    /// The owner of that epoch.
     pub owner: Owner,
-    /// Where the epochs before were cut: the first record of the present one.
+    /// The first LSN of the current epoch, at which earlier epochs were cut.
     pub cut: Lsn,
-    /// The last owner closed or parked it.
+    /// Whether the last owner closed or parked the log.
     pub clean: bool,
-    /// The mark of a hand-over.
+    /// The hand-over mark, if the log is parked.
     pub parked: Option<Parked>,
-    /// The record that the next append becomes; none when the region does not open.
+    /// The LSN of the next append, or `None` if the region does not open.
     pub next: Option<Lsn>,
-    /// The last record that the checkpoint which serves covers; 0 without one.
+    /// The last record covered by the checkpoint in use, or 0 without a checkpoint.
     pub checkpoint: Option<Lsn>,
-    /// The first record that is kept for the checkpoint before.
+    /// The first record that is retained for the previous checkpoint.
     pub kept_from: Option<Lsn>,
-    /// The segments of the ring; none when the region was cut off.
+    /// The segments of the ring. Empty if the region is truncated.
     pub segments: Vec<Segment>,
     /// The four catalogues.
     pub catalogues: Vec<Catalogue>,
     /// The newest checkpoint, the one before it, then the named objects.
     pub contents: Vec<Content>,
-    /// Room for checkpoints and objects.
+    /// Usage of the space for checkpoints and objects.
     pub chunks: Chunks,
 }
 
-/// Looks at a region. If [`Inspection::refused`] is [inconclusive](OpenError::is_inconclusive),
-/// no part is described.
+/// Inspects a region. If [`Inspection::refused`] is [inconclusive](OpenError::is_inconclusive), no
+/// part is described.
 pub fn inspect<S: Storage>(storage: &S, progress: Progress<'_>) -> Inspection {
     let checked = CheckedReads::pass(storage, |storage| Ok(describe(storage, progress)));
     checked.unwrap_or_else(|error| Inspection {
@@ -128,7 +130,7 @@ fn describe(storage: &CheckedReads<'_>, progress: Progress<'_>) -> Inspection {
                 + u64::from(format.chunk_bytes) * u64::from(format.chunks) / 4,
         );
         let contents = contents::look(&storage, &shared, superblock);
-        // A region that was cut off has no segments to look at: what it says of its size is nothing to go by.
+        // Skip the segments of a truncated region, whose recorded sizes cannot be trusted.
         let segments = if storage.region_bytes() < format.region_bytes {
             Vec::new()
         } else {
@@ -169,13 +171,13 @@ fn describe(storage: &CheckedReads<'_>, progress: Progress<'_>) -> Inspection {
 }
 
 impl Inspection {
-    /// Does it open, with nothing to be said?
+    /// Returns whether the region opens and every part is healthy.
     #[must_use]
     pub fn is_good(&self) -> bool {
         self.refused.is_none() && self.parts().iter().all(|part| part.health.is_good())
     }
 
-    /// Every part with its place and health, in the order of the region.
+    /// Returns every part with its location and health, in region order.
     #[must_use]
     pub fn parts(&self) -> Vec<Part> {
         let mut parts: Vec<Part> = self.superblocks.iter().map(SuperblockCopy::part).collect();
@@ -189,7 +191,7 @@ impl Inspection {
         parts
     }
 
-    /// Hands what the opening found to the parts that it is about.
+    /// Applies the findings from opening the log to the affected parts.
     fn judge(&mut self) {
         let Some(log) = &mut self.log else { return };
         for note in &self.notes {
@@ -201,7 +203,7 @@ impl Inspection {
                 | Note::TornTail { offset, .. }
                 | Note::UnreadableTail { offset } => *offset,
             };
-            // A last write that was cut short is what a crash leaves, and no damage.
+            // A torn last write is the normal result of a crash, not damage.
             let harmless = matches!(note, Note::TornTail { .. });
             if let Some(segment) = log.segments.iter_mut().find(|part| part.has(offset)) {
                 if harmless {

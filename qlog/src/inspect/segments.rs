@@ -1,4 +1,4 @@
-//! What each segment of the ring holds, frame by frame.
+//! Inspects each segment of the ring, frame by frame.
 
 use super::contents::Contents;
 use super::health::SALVAGE;
@@ -15,38 +15,39 @@ use crate::storage::Storage;
 use crate::superblock::{Extent, Superblock};
 use std::ops::Range;
 
-/// Damaged places of a segment that are stepped over; beyond that it is simply bad.
+/// Maximum number of damaged ranges to skip in one segment before giving up on it.
 pub(super) const RESUMES_MAX: u32 = 64;
 
-/// How often the ring is gone round between two superblocks, at most: once, and what was passed over then.
+/// Maximum number of laps around the ring between two superblocks: one, plus one for the segments
+/// that were skipped.
 const LAPS: u64 = 2;
 
-/// What a segment is for today.
+/// The current use of a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
     /// Never written.
     Fresh,
-    /// What it holds is needed no more; the next epoch or the next roll may use it.
+    /// The contents are no longer needed, so the next epoch or rollover may reuse the segment.
     Free,
-    /// Records of an earlier epoch, whose end the claim after it has written down.
+    /// Holds records of an earlier epoch, whose end the following claim recorded.
     Sealed,
-    /// Records of the last epoch.
+    /// Holds records of the last epoch.
     Last,
 }
 
-/// How an epoch began.
+/// The start of an epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EpochStarted {
     /// The epoch that began.
     pub epoch: Epoch,
-    /// Whose it is.
+    /// The epoch's owner.
     pub owner: Owner,
     /// Frames of older epochs from this record on are void.
     pub cut: Lsn,
 }
 
 impl EpochStarted {
-    /// From the frame that epochs of 0.1.0 begin with.
+    /// Parses the body of an epoch start frame, as written by 0.1.0.
     pub(super) fn parse(body: &[u8]) -> Option<Self> {
         let start = EpochStart::parse(body)?;
         Some(Self {
@@ -65,18 +66,18 @@ impl EpochStarted {
 pub enum Shadow {
     /// Never written.
     Empty,
-    /// It cannot be read, or does not verify: a write that was cut short, or damage.
+    /// The slot is unreadable or fails verification, because of a torn write or damage.
     Damaged,
-    /// An image of this segment's present generation.
+    /// An image from the segment's current generation.
     Image {
-        /// Which block, from the segment's start.
+        /// The block's index in the segment.
         block: u32,
-        /// Bytes of it.
+        /// The length of the image in bytes.
         bytes: u32,
     },
     /// An image of an earlier generation.
     Old {
-        /// Which.
+        /// The image's generation.
         generation: Generation,
     },
 }
@@ -84,35 +85,35 @@ pub enum Shadow {
 /// A segment of the ring.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Segment {
-    /// Its place in the ring.
+    /// The index in the ring.
     pub index: u32,
-    /// From the start of the region.
+    /// The byte offset in the region.
     pub offset: u64,
-    /// Its size.
+    /// The size in bytes.
     pub bytes: u64,
-    /// What it is for.
+    /// The segment's current use.
     pub role: Role,
-    /// Which use of the segment this is; none when nothing tells.
+    /// The segment's generation, or `None` if unknown.
     pub generation: Option<Generation>,
-    /// The epoch that wrote it.
+    /// The epoch that wrote the segment.
     pub epoch: Option<Epoch>,
-    /// The first record in it.
+    /// The LSN of the first record.
     pub first_lsn: Option<Lsn>,
-    /// The record after its last.
+    /// The LSN after the last record.
     pub end_lsn: Option<Lsn>,
-    /// Frames that verify.
+    /// The number of valid frames.
     pub frames: u64,
-    /// Records in them.
+    /// The number of records in valid frames.
     pub records: u64,
-    /// Bytes from its start to the end of its last frame.
+    /// The number of bytes up to the end of the last frame.
     pub used_bytes: u64,
-    /// It begins an epoch.
+    /// The epoch that starts in this segment, if any.
     pub epoch_start: Option<EpochStarted>,
-    /// Its last write was cut short, and had not been acknowledged.
+    /// Whether the last write was torn before it was acknowledged.
     pub torn: bool,
-    /// Its two shadow slots.
+    /// The segment's two shadow slots.
     pub shadows: [Shadow; 2],
-    /// How it is.
+    /// The segment's health.
     pub health: Health,
 }
 
@@ -130,23 +131,24 @@ impl Segment {
     }
 
     pub(super) fn has(&self, offset: u64) -> bool {
-        // Its end too: what is missed there would have been in the next one.
+        // Include the end offset, which is where data missing from the next segment is reported.
         (self.offset..=self.offset + self.bytes).contains(&offset)
     }
 }
 
-/// A segment that belongs to the history, and what its first frame must say.
+/// A segment of the log's history, with the values expected in its first frame.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Chapter {
     pub(super) generation: Generation,
     pub(super) first: Expected,
-    /// Where it ends, when a claim has written that down.
+    /// The segment's extent, if a claim has recorded it.
     pub(super) sealed: Option<Extent>,
-    /// The last epoch begins with it, as the superblock has it. The segment itself says so from the first record on.
+    /// Set if the superblock says that the last epoch starts here. The segment itself shows that
+    /// only once it has a record.
     pub(super) started: Option<EpochStarted>,
 }
 
-/// The segments of the history in order: those that claims have sealed, then those of the last epoch.
+/// Returns the segments of the history in order: the sealed ones, then those of the last epoch.
 pub(super) fn chapters(superblock: &Superblock, heads: &[Option<Head>]) -> Vec<Chapter> {
     let chapter = |generation, epoch, incarnation, lsn, sealed| Chapter {
         generation,
@@ -196,8 +198,8 @@ pub(super) fn chapters(superblock: &Superblock, heads: &[Option<Head>]) -> Vec<C
     chapters
 }
 
-/// What the head of each segment says. Of the last epoch's also those that only a shadow slot still has, because their
-/// block was torn when it was written again; and what the frames say of one that is lost.
+/// Reads the head of each segment. For the last epoch, also recovers heads from shadow slots if a
+/// rewrite tore their block, and reconstructs lost heads from frames.
 pub(super) fn heads<S: Storage>(
     storage: &S,
     shared: &Frame,
@@ -222,7 +224,7 @@ pub(super) fn heads<S: Storage>(
     heads
 }
 
-/// Is there anything at its start?
+/// Returns whether the segment's first block is nonzero or unreadable.
 fn is_written<S: Storage>(storage: &S, shared: &Frame, index: u32) -> bool {
     let layout = &shared.layout;
     let mut buffer = Aligned::zeroed(usize::try_from(layout.block()).expect("at most 64 KiB"));
@@ -374,12 +376,12 @@ fn fill<S: Storage>(
     }
 }
 
-/// A place in a segment, and what must come there.
+/// A position in a segment, with the values expected in the next frame.
 pub(super) struct Walk {
     pub(super) at: u64,
     pub(super) expected: Expected,
     pub(super) has_head: bool,
-    /// The epoch that begins with it.
+    /// The epoch that starts in this segment, if any.
     pub(super) started: Option<EpochStarted>,
     resumes: u32,
 }
@@ -406,7 +408,7 @@ impl Walk {
         }
     }
 
-    /// The frame that comes next, if it verifies.
+    /// Advances past the next frame and returns it, if it verifies.
     pub(super) fn step<S: Storage>(
         &mut self,
         reader: &mut SegmentReader<'_, S>,
@@ -422,7 +424,7 @@ impl Walk {
         Some(frame)
     }
 
-    /// Goes on at the next whole header behind damage; where that is, if there is one.
+    /// Skips damage up to the next intact header, and returns its offset if there is one.
     pub(super) fn resume<S: Storage>(&mut self, reader: &mut SegmentReader<'_, S>) -> Option<u64> {
         if self.resumes == RESUMES_MAX {
             return None;

@@ -1,4 +1,4 @@
-//! Every superblock place.
+//! Inspects every superblock copy.
 
 use super::{Health, Part};
 use crate::claim::Owner;
@@ -10,47 +10,47 @@ use crate::recover::roots::{self, Newest, Place};
 use crate::storage::Storage;
 use crate::superblock::{Parsed, Superblock};
 
-/// What one superblock place holds.
+/// The state of one superblock copy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CopyState {
     /// Never written.
     Absent,
-    /// The mark of a superblock with wrong sums, or it cannot be read.
+    /// The copy is unreadable, or has the superblock magic but wrong checksums.
     Damaged,
-    /// A whole one of a later format.
+    /// An intact superblock in a newer format.
     Newer {
-        /// Its version.
+        /// The format version.
         major: u32,
-        /// Its feature bits that this program does not know.
+        /// The feature bits that this program does not know.
         features: u64,
     },
-    /// A whole one.
+    /// An intact superblock.
     Whole {
-        /// Its number: the superblocks of a log are counted.
+        /// The superblock's sequence number within the log.
         number: u64,
-        /// Whose term it is.
+        /// The epoch in which it was written.
         epoch: Epoch,
         /// The owner that wrote it.
         owner: Owner,
-        /// It is the one that counts.
+        /// Whether this is the superblock in effect.
         counts: bool,
     },
 }
 
-/// One superblock place.
+/// The location and state of one superblock copy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SuperblockCopy {
     /// The slot: epoch mod 4.
     pub slot: u64,
-    /// The bank: written in turn.
+    /// The bank. Writes alternate between the two.
     pub bank: u64,
     /// The copy: 0 at the start of the region, 1 at its end.
     pub copy: u64,
-    /// From the start of the region.
+    /// The byte offset in the region.
     pub offset: u64,
-    /// What is there.
+    /// The contents found at this location.
     pub state: CopyState,
-    /// How it is.
+    /// The copy's health.
     pub health: Health,
 }
 
@@ -69,7 +69,7 @@ impl SuperblockCopy {
 
 pub(super) struct Superblocks {
     pub(super) copies: Vec<SuperblockCopy>,
-    /// The one that counts; when two owners contend, the first of theirs.
+    /// The superblock in effect. If two owners conflict, one of theirs.
     pub(super) newest: Option<Superblock>,
 }
 
@@ -128,8 +128,8 @@ fn is_of_another_log(place: &Place, id: LogId) -> bool {
     matches!(&place.found, Parsed::Whole(superblock) if superblock.id != id)
 }
 
-/// Two different ones of one epoch and number: claims that did not see each other. One of them counts, unless both
-/// owners wrote.
+/// Flags differing superblocks with the same epoch and number, which come from concurrent claims.
+/// One of them is valid, unless both owners went on to write.
 fn rivals(
     copies: &mut [SuperblockCopy],
     places: &[Place],
@@ -163,7 +163,7 @@ fn rivals(
     }
 }
 
-/// The superblock at this place, if it is as high as the newest.
+/// Returns the superblock at `place` if it has the same log, epoch and number as `newest`.
 fn beside<'a>(newest: &Superblock, place: &'a Place) -> Option<&'a Superblock> {
     match &place.found {
         Parsed::Whole(one) => (one.id == newest.id && age(one) == age(newest)).then_some(&**one),
@@ -196,15 +196,15 @@ fn state(found: &Parsed, newest: Option<&Superblock>) -> CopyState {
     }
 }
 
-/// Slot, bank and copy in the order in which `roots` reads them.
+/// Yields slot, bank and copy in the order in which `roots` reads them.
 fn numbered() -> impl Iterator<Item = (u64, u64, u64)> {
     (0..COPIES).flat_map(|copy| {
         (0..SLOTS).flat_map(move |slot| (0..BANKS).map(move |bank| (slot, bank, copy)))
     })
 }
 
-/// The places of the first distance at which there is anything of ours, the newest superblock there, and whether two
-/// owners contend for that.
+/// Tries each superblock spacing until one yields log data. Returns the places, the newest
+/// superblock, and whether two owners conflict over it.
 fn find<S: Storage>(storage: &S) -> (Vec<Place>, Option<Superblock>, bool) {
     let mut remains = Vec::new();
     for shift in 12..=16 {
@@ -221,7 +221,8 @@ fn find<S: Storage>(storage: &S) -> (Vec<Place>, Option<Superblock>, bool) {
         if format.superblock_place() != place {
             continue;
         }
-        // A region that was cut off or made longer has its second copies elsewhere than its length says.
+        // If the region was truncated or extended, the second copies are not where its length
+        // suggests.
         let places = roots::read_of(storage, place, format.region_bytes, Guards::ALL_ON);
         let (newest, is_disputed) = newest_of(storage, &places).unwrap_or((newest, is_disputed));
         return (places, Some(newest), is_disputed);
@@ -232,10 +233,11 @@ fn find<S: Storage>(storage: &S) -> (Vec<Place>, Option<Superblock>, bool) {
     (remains, None, false)
 }
 
-/// The newest as opening has it; where that refuses, the newest of those that can be read, whatever else there is, of the
-/// log that is here, if that can be told. And whether two owners contend for it.
+/// Returns the superblock that opening would choose, and whether two owners conflict over it. If
+/// opening would fail, returns the newest readable one, restricted to this region's log if that can
+/// be identified.
 fn newest_of<S: Storage>(storage: &S, places: &[Place]) -> Option<(Superblock, bool)> {
-    // In a region that was cut off nothing can be looked up.
+    // A truncated region cannot be consulted to break a tie.
     let decided = |newest: Newest| {
         if storage.region_bytes() < newest.superblock.format.region_bytes {
             return Ok(newest.superblock);

@@ -1,4 +1,4 @@
-//! A storage that counts what is read of it, for a progress bar.
+//! A storage wrapper that counts the bytes read, for a progress bar.
 
 use super::Progress;
 use crate::storage::Storage;
@@ -41,12 +41,12 @@ impl<'a, S> Watched<'a, S> {
         state.tell();
     }
 
-    /// So many bytes are to be read from now on.
+    /// Sets the estimated number of bytes that remain to be read.
     pub(super) fn expect(&self, bytes: u64) {
         self.with(|state| state.total = state.done.saturating_add(bytes));
     }
 
-    /// Nothing more is read.
+    /// Reports that reading is complete.
     pub(super) fn done(&self) {
         self.with(|state| state.total = state.done);
     }

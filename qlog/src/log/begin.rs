@@ -1,9 +1,9 @@
-//! A claim: the next epoch, in a superblock slot and a segment that no earlier owner addresses. `FORMAT.md`,
-//! "Claim".
+//! Claims the next epoch, using a superblock slot and a segment that no earlier owner writes to.
+//! See `FORMAT.md`, "Claim".
 //!
-//! Order: superblock with the epoch and where the log was cut; read back; then, with the first record, the first
-//! segment. Before the superblock is durable nothing has changed; after it frames of earlier epochs beyond
-//! the cut are void.
+//! The superblock with the new epoch and the cut is written first, and read back. The first segment
+//! is written with the first record. Nothing changes until the superblock is durable. From then on,
+//! frames of earlier epochs beyond the cut are void.
 
 use super::crowd::Crowd;
 use super::place::{RESERVE, Tail};
@@ -20,16 +20,18 @@ use crate::superblock::{Extent, Superblock};
 use std::sync::Mutex;
 
 impl<S: Storage> Recovered<S> {
-    /// Begins an epoch: from here on this handle writes, and no earlier owner's late write counts.
+    /// Starts a new epoch and returns a writable handle. Late writes by earlier owners are void
+    /// from then on.
     ///
     /// # Errors
-    /// [`ClaimError`].
+    /// See [`ClaimError`].
     pub fn claim(self, claim: Claim) -> Result<Log<S>, ClaimError> {
         let last = self.superblock.epoch;
         self.claim_after(claim, last)
     }
 
-    /// As [`Self::claim`], with the epoch behind this one, which is not below the log's own last.
+    /// Like [`Self::claim`], but claims the epoch after `last`, which must not be below the log's
+    /// own last epoch.
     pub(crate) fn claim_after(self, claim: Claim, last: Epoch) -> Result<Log<S>, ClaimError> {
         claim.fencing.check().map_err(ClaimError::Fenced)?;
         let scratch = self.shared.layout.scratch();
@@ -43,8 +45,8 @@ impl<S: Storage> Recovered<S> {
         let superblock = self.next_superblock(&claim, last.next())?;
         self.keep_what_was_read()?;
         self.write_claim(&superblock)?;
-        // Where the disk refuses everybody else nobody has come first, and whether it has lost the claim without a word may
-        // be asked when the first record is durable.
+        // If the disk fences all other writers, no competing claim can exist. The check for a
+        // silently lost claim can then wait until the first record is durable.
         let is_refusing = matches!(claim.fencing, Fencing::Proved(_));
         if !is_refusing {
             self.look_up_claim(&superblock)?;
@@ -56,7 +58,7 @@ impl<S: Storage> Recovered<S> {
                 .as_ref()
                 .map_or(self.checkpoint, |state| state.lsn)
         {
-            // The newest checkpoint is damaged: it serves no more, nor is its room kept.
+            // The newest checkpoint is damaged, so drop it and free its space.
             catalogue.state = catalogue.previous.take();
         }
         let state = State {
@@ -126,9 +128,9 @@ impl<S: Storage> Recovered<S> {
         })
     }
 
-    /// What was read may still be in the disk's cache, when the last owner was killed under its write. The superblock
-    /// will say that it is there, so it has to be on the medium before. It is when something was sent after it: a seal, the
-    /// mark of a clean end, or a claim.
+    /// Flushes the recovered data if necessary. If the last owner was killed during a write, that
+    /// data may be only in the disk's cache, and it must be durable before the superblock refers to
+    /// it. A later seal, clean close or claim proves that it already is.
     fn keep_what_was_read(&self) -> Result<(), ClaimError> {
         if !self.is_last_unproved {
             return Ok(());
@@ -150,7 +152,8 @@ impl<S: Storage> Recovered<S> {
         })
     }
 
-    /// Reads all superblocks back once: is each copy of the claim there, and is there no newer one?
+    /// Reads all superblocks once, and checks that both copies of the claim are present and that
+    /// there is no newer one.
     fn look_up_claim(&self, superblock: &Superblock) -> Result<(), ClaimError> {
         let (storage, layout, guards) = (&self.storage, &self.shared.layout, self.shared.guards);
         let failed = |(offset, source)| ClaimError::Io {
@@ -177,13 +180,13 @@ impl<S: Storage> Recovered<S> {
 }
 
 impl<S> Recovered<S> {
-    /// Where a claim would begin.
+    /// Returns the generation in which a new claim would start.
     pub(crate) fn next_start(&self) -> Option<Generation> {
         self.fresh_segment(&self.kept(), self.segments_of_the_last_owner())
     }
 
-    /// The segment that the owner before wrote last, and each that it may have been about to begin: what it had under
-    /// way may still land there.
+    /// Returns the segments in which the previous owner's in-flight writes may still land: the one
+    /// that it wrote last, and any that it may have been about to start.
     fn segments_of_the_last_owner(&self) -> RingSet {
         if self.superblock.epoch == Epoch(0) || !self.shared.guards.on(Guard::FreshSegment) {
             return RingSet::default();
@@ -201,7 +204,7 @@ impl<S> Recovered<S> {
         layout.ring_set(next.chain([self.last]))
     }
 
-    /// The segments that hold something which is kept.
+    /// Returns the extents that contain retained records.
     fn kept(&self) -> Vec<Extent> {
         let kept_from = self.catalogue.kept_from;
         let kept = self.extents.iter();
@@ -210,8 +213,8 @@ impl<S> Recovered<S> {
             .collect()
     }
 
-    /// A segment that holds nothing which is kept, and that the owner before could not have been writing to.
-    /// Appends leave one.
+    /// Picks a segment that has no retained records and that the previous owner cannot have been
+    /// writing to. Appends always leave one free.
     fn fresh_segment(&self, kept: &[Extent], of_the_last: RingSet) -> Option<Generation> {
         let layout = &self.shared.layout;
         let count = kept.len();

@@ -1,4 +1,4 @@
-//! Group commit: admission, one leader, one write.
+//! Group commit: records are admitted to a batch, which one leader writes with a single write.
 
 use super::crowd::Step;
 use super::place::{Placement, Tail, Target};
@@ -16,22 +16,23 @@ use crate::words::{round_up, small};
 use std::sync::MutexGuard;
 use std::time::Instant;
 
-/// A frame on its way.
+/// A sealed batch, ready to be written as a frame.
 struct Sealed {
     first: Lsn,
     records: u16,
     kind: Kind,
     body: Vec<u8>,
-    /// Where it goes; its tail is the one before it.
+    /// The tail of the destination segment before this frame.
     tail: Tail,
     placement: Placement,
-    /// The head of the segment that it begins.
+    /// The segment head, if this frame starts a segment.
     head: Option<Head>,
 }
 
 impl<S: Storage> Log<S> {
-    /// Can the open batch take a record of this size, and still be placed? Not when it would have to leave the present
-    /// segment for it, where what is left would be wasted.
+    /// Returns whether the open batch can accept a record of this size and still be placed. Returns
+    /// `false` if the record would push the batch into another segment, wasting the rest of the
+    /// current one.
     pub(super) fn batch_takes(&self, state: &State, record: usize) -> bool {
         let body = state.body.len() + frame::record_bytes(record);
         if body > frame::MAX_BODY_BYTES || state.records == u16::MAX {
@@ -48,8 +49,8 @@ impl<S: Storage> Log<S> {
         }
     }
 
-    /// There is room for a seal behind the last frame. It never begins a segment: every one that is left behind has
-    /// records, so that it is known to be in use.
+    /// Returns whether a seal fits after the last frame. A seal never causes a rollover, because
+    /// every completed segment must have records to be recognized as in use.
     pub(super) fn seal_fits(&self, state: &State) -> bool {
         self.data_may_go_here(state) && self.place(state.tail, frame::frame_bytes(0)).is_some()
     }
@@ -59,7 +60,7 @@ impl<S: Storage> Log<S> {
         tail.place(frame, self.layout().block(), segment, self.shared.guards)
     }
 
-    /// Where a frame of this size goes: the present segment, or a new one.
+    /// Chooses the current segment or a new one for a frame of this size.
     fn destination(&self, state: &State, frame: u64) -> Option<(Tail, Placement)> {
         let place = |tail: Tail| Some((tail, self.place(tail, frame)?));
         let here = self
@@ -76,7 +77,7 @@ impl<S: Storage> Log<S> {
         next.and_then(|next| place(Tail::of_new(next))).or(here)
     }
 
-    /// The present segment up to the last acknowledged frame.
+    /// Returns the current segment's extent, up to the last acknowledged frame.
     pub(super) fn present_extent(&self, state: &State) -> Extent {
         let writer = state.writer.as_ref().expect("nothing is in flight");
         let first_lsn = match state.extents.last() {
@@ -89,7 +90,7 @@ impl<S: Storage> Log<S> {
             incarnation: self.incarnation,
             first_lsn,
             end_lsn: state.durable,
-            // Without a frame it ends where its first one would be.
+            // An empty segment ends where its first frame would start.
             end: small(
                 usize::try_from(state.tail.end)
                     .expect("inside a segment")
@@ -99,7 +100,7 @@ impl<S: Storage> Log<S> {
         }
     }
 
-    /// Waits for the record, leading whenever nobody does.
+    /// Waits until `lsn` is durable, becoming the leader if there is none.
     pub(super) fn commit_locked<'a>(
         &'a self,
         mut state: MutexGuard<'a, State>,
@@ -155,9 +156,10 @@ impl<S: Storage> Log<S> {
         }
     }
 
-    /// Seals the open batch and writes it; it is durable, or the handle has ended.
+    /// Seals the open batch and writes it. Afterwards the batch is durable or the handle is
+    /// poisoned.
     ///
-    /// When somebody else leads by now, or there is nothing to write, it does nothing.
+    /// Does nothing if another thread is already leading or there is nothing to write.
     pub(super) fn lead<'a>(&'a self, mut state: MutexGuard<'a, State>) -> Result<(), Poisoned> {
         if (state.records == 0 && !state.seal) || state.poisoned.is_some() {
             return Ok(());
@@ -199,7 +201,7 @@ impl<S: Storage> Log<S> {
         result
     }
 
-    /// The open batch becomes a frame with a place, and the next one is opened.
+    /// Turns the open batch into a placed frame, and opens the next batch.
     fn seal_batch(&self, state: &mut State, writer: &mut Writer) -> Sealed {
         let body = std::mem::replace(&mut state.body, std::mem::take(&mut writer.spare_body));
         let records = std::mem::take(&mut state.records);
@@ -247,7 +249,7 @@ impl<S: Storage> Log<S> {
         }
     }
 
-    /// The present segment holds more now, or another one is the present one.
+    /// Extends the current segment's extent, or adds the extent of a new segment.
     fn grown(&self, state: &mut State, extent: Extent) {
         match state.extents.last_mut() {
             Some(last) if last.generation == extent.generation => {
@@ -261,7 +263,7 @@ impl<S: Storage> Log<S> {
         }
     }
 
-    /// Composes the write, does it, and proves ownership before and after.
+    /// Encodes and writes a frame, checking ownership before and after.
     fn write_frame(&self, writer: &mut Writer, sealed: &Sealed) -> Result<Extent, (String, bool)> {
         self.fencing.check().map_err(|why| (why, true))?;
         let begins_epoch = sealed.head.is_some_and(|head| head.owner.is_some());
@@ -298,7 +300,7 @@ impl<S: Storage> Log<S> {
         })
     }
 
-    /// Fills the write buffer; where it goes, and the frame's chain sum.
+    /// Fills the write buffer, and returns its offset and the frame's chain sum.
     fn compose(&self, writer: &mut Writer, sealed: &Sealed) -> (u64, u32) {
         let layout = *self.layout();
         let (block, placement) = (layout.block(), sealed.placement);
@@ -356,7 +358,7 @@ impl<S: Storage> Log<S> {
         let sum = u32::from_le_bytes(header[4..8].try_into().expect("4 bytes"));
         body[..sealed.body.len()].copy_from_slice(&sealed.body);
         body[sealed.body.len()..].fill(0);
-        // What of the last block is used: the image that the next frame may be written behind.
+        // Save the used part of the last block, to which the next frame may be appended.
         let partial = in_memory((placement.at + frame) % block);
         writer.image.clear();
         writer.image.extend_from_slice(&out[used - partial..used]);

@@ -1,4 +1,4 @@
-//! A new log in a region: zeros written through all of it, then the first superblock.
+//! Creates a log by zeroing the whole region and then writing the first superblock.
 
 use super::superblocks;
 use crate::buffer::Aligned;
@@ -10,14 +10,14 @@ use crate::recover::roots;
 use crate::storage::Storage;
 use crate::superblock::{Cluster, Superblock};
 
-/// Written at once.
+/// Number of bytes zeroed per write.
 const STEP: u64 = 1 << 20;
 
-/// Makes a log in a region, whatever was there. Every block is written, so that no later commit can meet a lack of
-/// space; `progress` is told how many bytes are done.
+/// Creates a log in a region, overwriting its contents. Every block is written, so that no later
+/// commit can run out of space. `progress` receives the number of bytes written so far.
 ///
 /// # Errors
-/// [`CreateError`]; the region may be partly zeros then.
+/// Returns a [`CreateError`], after which the region may be partly zeroed.
 pub fn create<S: Storage>(
     storage: &S,
     format: Format,
@@ -27,10 +27,10 @@ pub fn create<S: Storage>(
     create_from(storage, format, cluster, Lsn(1), Guards::ALL_ON, progress)
 }
 
-/// As [`create`], with guards switched off: for the test that each is noticed.
+/// Like [`create`], but with selected guards disabled, to test that each is needed.
 ///
 /// # Errors
-/// [`CreateError`].
+/// See [`CreateError`].
 #[doc(hidden)]
 pub fn create_with<S: Storage>(
     storage: &S,
@@ -41,7 +41,7 @@ pub fn create_with<S: Storage>(
     create_from(storage, format, cluster, Lsn(1), guards, &mut |_| {})
 }
 
-/// As [`create`], of a log whose first record has this number.
+/// Like [`create`], but the log's first record gets the LSN `first`.
 pub(crate) fn create_from<S: Storage>(
     storage: &S,
     format: Format,
@@ -73,8 +73,8 @@ pub(crate) fn create_from<S: Storage>(
     }
     let failed = |offset| move |source| CreateError::Write { offset, source };
     let zeros = Aligned::zeroed(usize::try_from(STEP.min(format.region_bytes)).expect("1 MiB"));
-    // A log that was here before must not be there without its records, nor as it was some time ago, when a crash comes
-    // now: its newest superblock goes last, and before anything else.
+    // Erase any old superblocks first, and the newest of them last. A crash must not leave the old
+    // log visible without its records, or in an earlier state.
     let of_one = SUPERBLOCK_BYTES.max(storage.block_bytes() as usize);
     for offset in roots::any(storage) {
         storage

@@ -1,85 +1,91 @@
-//! Who commits together: how long a batch stays open for those who were in the last one. Pure.
+//! The pure batching policy: how long a batch stays open for the committers of the previous one.
 //!
 //! ```text
-//! flushed ─► all of the batch are woken ─► they append again, one by one ─► the last one to come leads
-//!                                              the first one waits for them, but not for long
+//! flushed ─► the batch's committers wake ─► they append again ─► the last to arrive leads
+//!                                           the first waits for the rest, with a timeout
 //! ```
 //!
-//! Threads that commit in a loop would else fall apart into those who came before a write and those who came while it
-//! was under way, and each half would pay for a flush of its own. Waiting pays as long as gathering takes less than a
-//! write. Who waits sleeps, and whoever completes the crowd leads at once.
+//! Without this wait, threads that commit in a loop would split into two groups, those that arrived
+//! before a write and those that arrived during it, and each group would pay for its own flush.
+//! Waiting pays off if gathering takes less time than a write. Waiters sleep, and the committer
+//! that completes the batch leads at once.
 //!
-//! Only the last but one to come, after whom the write begins, looks out for its end: it sleeps for half of a write and then
-//! looks, so that it need not be woken, and its processor neither. It wakes half of the others. That costs processor time, so
-//! it is done only by a crowd that has just come together, and not where others want the processor.
+//! Only the second-to-last committer, which arrives just before the write starts, spins for its
+//! completion. It sleeps for half a write and then polls, so that neither it nor its CPU has to be
+//! woken, and it wakes half of the other waiters. Spinning costs CPU time, so it is used only for a
+//! batch that has just gathered, and not when the CPUs are contended.
 //!
-//! The first one's clock runs for longer than a write: else it would ring while the crowd's write is under way, and take a
-//! processor from it each time. A wait in vain costs more for it, so it is repeated ever more seldom.
+//! The first waiter's timeout is longer than a write. Otherwise it would fire during every write
+//! and take a CPU away from it. This makes a timed-out wait more expensive, so such waits back off
+//! exponentially.
 //!
-//! Invariant: while somebody waits for the crowd and nothing is in flight, one of them wakes by the clock and leads.
+//! Invariant: while committers wait for a batch to fill and no write is in flight, one of them has
+//! a timeout after which it leads.
 
 use crate::ids::Lsn;
 use std::time::Duration;
 
-/// The longest wait; a shorter one is this part of a write.
+/// Upper limit of the wait, which is otherwise `WAIT_PERCENT` of the last write's duration.
 const PATIENCE_MAX: Duration = Duration::from_micros(500);
 const PATIENCE_PERCENT: u32 = 150;
 
-/// After a wait in vain, so many batches are written as they are; twice as many after each further one in a row.
+/// Number of batches written without waiting after a timeout. It doubles with each consecutive
+/// timeout.
 const BATCHES_WITHOUT: u32 = 8;
 const BATCHES_WITHOUT_MAX: u32 = 512;
 
-/// Looking out is for writes up to this: of a longer one the waking is a small part.
+/// The longest write for which spinning is used. For longer writes, wake-up latency matters little.
 const LOOK_OUT_MAX: Duration = Duration::from_micros(300);
 
-/// After somebody who looked out has lost its processor, nobody does for so many batches.
+/// Number of batches without spinning after a spinning thread was preempted.
 const BATCHES_UNSEEN: u32 = 512;
 
-/// Committers, and what is known of them.
+/// Tracks the committers and decides when a batch is written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Crowd {
-    /// Those with a record in the open batch who are in `commit`.
+    /// The number of threads in `commit` with a record in the open batch.
     present: u32,
-    /// Those of the batch in flight.
+    /// The number of committers in the batch in flight.
     in_flight: u32,
-    /// As many may come again.
+    /// The number of committers expected to join the open batch.
     expected: u32,
-    /// Whose clock runs: the record of the first one who waits.
+    /// The record of the first waiter, which is the one with the timeout.
     waker: Option<Lsn>,
-    /// Batches that are still written as they are.
+    /// The number of batches still to be written without waiting.
     without: u32,
-    /// How many that were after the last wait in vain; none when a crowd has come together since.
+    /// The length of the last backoff in batches, or 0 if a wait has succeeded since.
     were_without: u32,
     last_write: Duration,
-    /// Batches for whose end nobody looks out.
+    /// The number of batches still to be written without spinning.
     unseen: u32,
 }
 
-/// What a committer does when nothing is in flight.
+/// A committer's next action when no write is in flight.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Step {
-    /// Everybody is here, or nobody is waited for.
+    /// Write the batch, because all expected committers have arrived or waiting is disabled.
     Lead,
-    /// Sleeps until something is durable; another one's clock runs.
+    /// Sleep until a write completes. Another committer has the timeout.
     Sleep,
-    /// Sleeps, but leads after this time.
+    /// Sleep, but lead once this timeout expires.
     SleepAtMost(Duration),
-    /// Sleeps for a while, looks out for the end of the write that will have begun by then, and leads if there was none.
+    /// Sleep for `after`, then spin until the write that should have started completes. Lead if
+    /// there was none.
     LookOut { after: Duration, at_most: Duration },
 }
 
 impl Crowd {
-    /// One more is in `commit`.
+    /// Records that another thread has entered `commit`.
     pub(super) fn arrive(&mut self) {
         self.present += 1;
     }
 
-    /// Somebody waits for the open batch.
+    /// Returns whether any committer is waiting for the open batch.
     pub(super) const fn is_present(&self) -> bool {
         self.present > 0
     }
 
-    /// What the committer of this record does now.
+    /// Returns the next action for the committer of `lsn`.
     pub(super) fn step(&mut self, lsn: Lsn) -> Step {
         let patience = self.patience();
         if self.present >= self.expected || self.without > 0 || patience.is_zero() {
@@ -100,7 +106,7 @@ impl Crowd {
         }
     }
 
-    /// Somebody who looked out has lost its processor to others.
+    /// Suspends spinning, because a spinning thread was preempted.
     pub(super) const fn processors_are_busy(&mut self) {
         self.unseen = BATCHES_UNSEEN;
     }
@@ -109,7 +115,7 @@ impl Crowd {
         (self.last_write * PATIENCE_PERCENT / 100).min(PATIENCE_MAX)
     }
 
-    /// The time of this record's committer is over. Does it lead?
+    /// Handles a timeout of the committer of `lsn`. Returns whether that committer should lead.
     pub(super) fn give_up(&mut self, lsn: Lsn) -> bool {
         let is_due = self.waker == Some(lsn);
         if is_due {
@@ -120,7 +126,7 @@ impl Crowd {
         is_due
     }
 
-    /// The open batch is sealed.
+    /// Records that the open batch has been sealed.
     pub(super) fn seal(&mut self) {
         if self.waker.is_some() && self.without == 0 {
             self.were_without = 0;
@@ -131,7 +137,8 @@ impl Crowd {
         self.unseen = self.unseen.saturating_sub(1);
     }
 
-    /// The batch in flight is durable, after this time. Those who came meanwhile will be joined by those who leave.
+    /// Records that the batch in flight became durable after `took`. Its committers are expected to
+    /// join those that arrived during the write.
     pub(super) fn flushed(&mut self, took: Duration) {
         self.expected = self.in_flight + self.present;
         self.last_write = took;
@@ -149,7 +156,8 @@ mod tests {
         at_most: PATIENCE,
     };
 
-    /// A crowd that has just been written.
+    /// Returns the state after writing a batch of `committers`, during which `meanwhile` more
+    /// arrived.
     fn after(committers: u32, meanwhile: u32) -> Crowd {
         let mut crowd = Crowd::default();
         (0..committers).for_each(|_| crowd.arrive());
@@ -222,7 +230,7 @@ mod tests {
         assert!(!crowd.give_up(Lsn(10)));
         crowd.flushed(WRITE);
         crowd.arrive();
-        // Nobody's clock runs now: the next one's must.
+        // No committer has a timeout now, so the next one must get it.
         assert_eq!(crowd.step(Lsn(12)), LOOK_OUT);
     }
 
@@ -251,7 +259,7 @@ mod tests {
             }
             crowd.seal();
             crowd.flushed(WRITE);
-            // As if another one had been there, and did not come again.
+            // Pretend that the batch had a second committer, which does not return.
             crowd.expected = 2;
         }
         assert_eq!(in_vain, [0, 8, 24, 56]);

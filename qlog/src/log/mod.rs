@@ -1,4 +1,5 @@
-//! A log that is written: appended to by many threads, committed by one write at a time, checkpointed beside it.
+//! The writable log. Many threads append, one write at a time commits, and checkpoints run
+//! concurrently.
 //!
 //! ```text
 //! append ─┐                        leader: seals the batch, writes, flushes, acknowledges
@@ -7,11 +8,11 @@
 //! ```
 //!
 //! Invariants:
-//! * exactly one frame is in flight, and the next is sealed only after it was flushed;
-//! * an append that was admitted finds its place: a full log is told before a byte is written;
-//! * the first error of a write or a flush is the last act of the handle: it never retries, and everybody who waits
-//!   is told;
-//! * ownership is proved before each write, and again before the write is acknowledged.
+//! * Only one frame is in flight at a time, and the next is sealed only after it has been flushed.
+//! * An admitted append always fits: a full log is reported before anything is written.
+//! * The first failed write or flush poisons the handle. Nothing is retried, and every waiter gets
+//!   the error.
+//! * Ownership is proved before each write, and again before the write is acknowledged.
 
 mod begin;
 mod commit;
@@ -43,10 +44,10 @@ use sleepers::Sleepers;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How often who replaces a superblock looks whether a frame is through.
+/// Interval at which a thread that replaces a superblock polls for the frame in flight to complete.
 const FRAME_POLL: Duration = Duration::from_millis(1);
 
-/// A log whose last epoch is this handle's. See the module.
+/// A writable handle that owns the log's latest epoch. See the module documentation.
 pub struct Log<S> {
     storage: S,
     shared: Frame,
@@ -54,36 +55,37 @@ pub struct Log<S> {
     epoch: Epoch,
     owner: Owner,
     incarnation: u64,
-    /// Segments that the owner before may still be writing to.
+    /// Segments that the previous owner may still be writing to.
     avoid: RingSet,
     state: Mutex<State>,
     sleepers: Sleepers,
-    /// Superblock and catalogue as they are on the medium; held while they are replaced.
+    /// The superblock and catalogue on the medium. The lock is held while they are replaced.
     roots: Mutex<Roots>,
-    /// The claim, until it was looked up.
+    /// The claim's superblock, until it has been read back.
     unseen: Mutex<Option<Superblock>>,
 }
 
-/// What appenders and committers share.
+/// The state shared by appenders and committers.
 struct State {
-    /// The records of the open batch, in their form on the medium.
+    /// The encoded records of the open batch.
     body: Vec<u8>,
     records: u16,
-    /// The record that the next append becomes.
+    /// The LSN of the next append.
     next: Lsn,
-    /// Everything before it is acknowledged.
+    /// The first LSN that is not yet acknowledged.
     durable: Lsn,
-    /// Behind the frame in flight, if there is one.
+    /// The end of the log, including any frame in flight.
     tail: Tail,
-    /// Segments with records that are kept, the present one last.
+    /// The segments with retained records, with the current one last.
     extents: Vec<Extent>,
-    /// The next frame begins a segment, if there is one to spare: so that the present one can be freed.
+    /// Whether the next frame should start a new segment if one is free, so that the current one
+    /// can be freed.
     roll: bool,
-    /// A frame without records is wanted.
+    /// Whether a seal frame has been requested.
     seal: bool,
-    /// The last frame has records.
+    /// Whether the last frame has records.
     unsealed: bool,
-    /// Nobody leads when it is here.
+    /// The leader's write state, or `None` while a leader has taken it.
     writer: Option<Box<Writer>>,
     crowd: Crowd,
     /// The number of the open batch.
@@ -92,7 +94,7 @@ struct State {
     poisoned: Option<Poisoned>,
 }
 
-/// What the leader needs.
+/// The buffers and chain state that the leader uses to write a frame.
 struct Writer {
     /// The last frame's chain sum.
     sum: u32,
@@ -111,30 +113,30 @@ struct Roots {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[must_use = "a record is durable after `commit`"]
 pub struct Ticket {
-    /// The record's number.
+    /// The record's LSN.
     pub lsn: Lsn,
 }
 
-/// Where a log stands.
+/// A log's current position and free space.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Position {
-    /// The record that the next append becomes.
+    /// The LSN of the next append.
     pub next: Lsn,
-    /// Everything before it is durable.
+    /// The first LSN that is not yet durable.
     pub durable: Lsn,
-    /// Bytes of the ring that frames may still take before the next checkpoint. What is left of a segment is not used
-    /// by a record that does not fit there.
+    /// The ring space available for frames before the next checkpoint, in bytes. A record that does
+    /// not fit in the rest of a segment leaves that space unused.
     pub free_bytes: u64,
-    /// A checkpoint is due, and worth it: less than half a segment is left, or records stand where the next owner's first
-    /// ones are to go.
+    /// Whether a checkpoint is due: less than half a segment is free, or records occupy the space
+    /// reserved for the next owner.
     pub wants_checkpoint: bool,
 }
 
 impl<S: Storage> Log<S> {
-    /// Appends a record to the open batch. It is durable when [`Self::commit`] has returned.
+    /// Appends a record to the open batch. The record is durable once [`Self::commit`] returns.
     ///
     /// # Errors
-    /// [`WriteError`]; nothing of the record was or will be written.
+    /// Returns a [`WriteError`], in which case no part of the record is ever written.
     pub fn append(&self, record: &[u8]) -> Result<Ticket, WriteError> {
         let (_state, lsn) = self.append_locked(record)?;
         Ok(Ticket { lsn })
@@ -159,7 +161,7 @@ impl<S: Storage> Log<S> {
                 let needed = frame::frame_bytes(frame::record_bytes(record.len()));
                 return Err(WriteError::Full { needed });
             }
-            // The open batch is in the way: it goes first.
+            // The record does not fit in the open batch, so commit that batch first.
             let last = Lsn(state.next.0 - 1);
             self.commit_locked(state, last)?;
             state = self.lock();
@@ -171,35 +173,36 @@ impl<S: Storage> Log<S> {
         Ok((state, lsn))
     }
 
-    /// Waits until this record, and so every one before it, is durable.
+    /// Waits until this record, and therefore every earlier one, is durable.
     ///
     /// # Errors
-    /// The handle has ended. The record may be found after an open, or not, as [`Poisoned`] says.
+    /// Fails if the handle is poisoned. [`Poisoned`] lists the records that may or may not be
+    /// durable.
     pub fn commit(&self, ticket: Ticket) -> Result<(), Poisoned> {
         self.commit_locked(self.lock(), ticket.lsn)
     }
 
-    /// Appends and commits.
+    /// Appends a record and waits until it is durable.
     ///
     /// # Errors
-    /// As both.
+    /// Returns any error from `append` or `commit`.
     pub fn append_durable(&self, record: &[u8]) -> Result<Lsn, WriteError> {
         let (state, lsn) = self.append_locked(record)?;
         self.commit_locked(state, lsn)?;
         Ok(lsn)
     }
 
-    /// Writes a frame without records when nothing follows the last one yet and the segment has room: from then on
-    /// damage to the last record cannot be taken for a torn write. To be called when nobody has appended for a while
-    /// (50 ms).
+    /// Writes an empty frame after the last record, if none follows it yet and the segment has
+    /// room. Damage to that record can then no longer be mistaken for a torn write. Call this when
+    /// the log has been idle for a while (50 ms).
     ///
     /// # Errors
-    /// [`WriteError`].
+    /// See [`WriteError`].
     pub fn seal(&self) -> Result<(), WriteError> {
         let mut state = self.lock();
         self.usable(&state)?;
         if state.records > 0 || state.writer.is_none() {
-            return Ok(()); // What is under way follows the last one.
+            return Ok(()); // A pending frame will follow the last one anyway.
         }
         if state.unsealed && self.seal_fits(&state) {
             state.seal = true;
@@ -208,7 +211,7 @@ impl<S: Storage> Log<S> {
         Ok(())
     }
 
-    /// Where it stands.
+    /// Returns the log's current position.
     pub fn position(&self) -> Position {
         let state = self.lock();
         Position {
@@ -219,48 +222,51 @@ impl<S: Storage> Log<S> {
         }
     }
 
-    /// Its epoch.
+    /// Returns this handle's epoch.
     #[must_use]
     pub const fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// Who claimed it.
+    /// Returns the owner that claimed the epoch.
     #[must_use]
     pub const fn owner(&self) -> Owner {
         self.owner
     }
 
-    /// Which claim of that owner.
+    /// Returns the random number that identifies this claim.
     #[must_use]
     pub const fn incarnation(&self) -> u64 {
         self.incarnation
     }
 
-    /// Where everything is.
+    /// Returns the region's layout.
     #[must_use]
     pub const fn layout(&self) -> &Layout {
         &self.shared.layout
     }
 
-    /// Why the handle has ended, if it has.
+    /// Returns the error that poisoned the handle, if any.
     #[must_use]
     pub fn poisoned(&self) -> Option<Poisoned> {
         self.lock().poisoned.clone()
     }
 
-    /// Commits everything and writes down that the log ends here. The handle is done.
+    /// Commits all records and marks the log as cleanly closed. The handle accepts no further
+    /// writes.
     ///
     /// # Errors
-    /// [`WriteError`].
+    /// See [`WriteError`].
     pub fn close(&self) -> Result<(), WriteError> {
         self.end(false).map(|_superblock| ())
     }
 
-    /// Hands over: as [`Self::close`], with the mark that the present owner may be preempted without a wait.
+    /// Hands the log over. Like [`Self::close`], but also marks that this owner may be preempted
+    /// without a wait.
     ///
     /// # Errors
-    /// [`WriteError`]. Whatever it says, nothing is written any more: the mark may be on the medium.
+    /// Returns a [`WriteError`]. Even then the handle accepts no further writes, because the mark
+    /// may have reached the medium.
     pub fn park(&self) -> Result<Parked, WriteError> {
         let superblock = self.end(true)?;
         Ok(superblock.parked().expect("it says so"))
@@ -272,13 +278,14 @@ impl<S: Storage> Log<S> {
         state.closed = true;
         let last = Lsn(state.next.0 - 1);
         self.commit_locked(state, last)?;
-        // A seal may be on its way, which nobody sleeps on. There will be no other.
+        // A seal may be in flight, which no committer waits for. No further frame can follow it.
         let state = self.lock_when(|state| state.writer.is_some())?;
         let extent = self.present_extent(&state);
         drop(state);
         let mut roots = self.lock_roots();
-        // Whoever had the roots before may have ended the handle. The superblock is not looked up here: who hands over
-        // goes by it that nothing is read before the mark was written, and a deposed owner's counts for nothing.
+        // The previous holder of the roots lock may have poisoned the handle. The superblock is not
+        // reread here: a hand-over relies on no read preceding the mark, and a deposed owner's
+        // superblock is ignored anyway.
         if let Some(poisoned) = &self.lock().poisoned {
             return Err(poisoned.clone().into());
         }
@@ -301,7 +308,7 @@ impl<S: Storage> Log<S> {
         }
     }
 
-    /// Ends the handle, the first time for good.
+    /// Poisons the handle permanently. The first cause is kept.
     fn poison(&self, state: &mut State, cause: String, fenced: bool) -> Poisoned {
         let indeterminate = state.durable..if state.writer.is_none() {
             self.in_flight_end(state)
@@ -320,17 +327,18 @@ impl<S: Storage> Log<S> {
         poisoned
     }
 
-    /// What was sealed and not acknowledged ends here: behind it only the open batch.
+    /// Returns the LSN after the frame in flight, which is the first LSN of the open batch.
     fn in_flight_end(&self, state: &State) -> Lsn {
         Lsn(state.next.0 - u64::from(state.records))
     }
 
-    /// No code panics while it holds this lock but for a broken invariant, after which nothing is trusted.
+    /// Locks the state. Code that holds this lock panics only on a broken invariant, after which
+    /// nothing is trusted.
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for something that a frame in flight brings about.
+    /// Locks the state once `ready` holds, polling while the frame in flight completes.
     fn lock_when(&self, ready: impl Fn(&State) -> bool) -> Result<MutexGuard<'_, State>, Poisoned> {
         loop {
             let state = self.lock();

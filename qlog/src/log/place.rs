@@ -1,13 +1,17 @@
-//! Where the next frame goes. Pure. `FORMAT.md`, "The tail".
+//! Pure logic that places the next frame. See `FORMAT.md`, "The tail".
+//!
+//! A frame's *home* is its position in the segment. The first matching row applies:
 //!
 //! ```text
-//! at a block's start        home, in one write with all its blocks
-//! fits the partial block    a shadow slot: the block's new image, in turn slot 0 and 1
-//! else, image in a shadow   home from the block's start: the only copy of what was acknowledged is in the shadow
-//! else                      home from the next block: this block is closed as it is
+//! condition                        destination
+//! the frame starts a block         home, in one write with all its blocks
+//! it fits in the partial block     a shadow slot (0 and 1 in turn), as the block's new image
+//! the partial block is shadowed    home, from that block's start; the shadow slot then has
+//!                                  the only copy of the acknowledged data
+//! otherwise                        home, at the next block; the partial block is closed
 //! ```
 //!
-//! Invariant: the newest acknowledged image of a block is never written over.
+//! Invariant: the newest acknowledged image of a block is never overwritten.
 
 use crate::guards::{Guard, Guards};
 use crate::ids::Generation;
@@ -15,13 +19,13 @@ use crate::layout::SEGMENTS;
 use crate::segment::{HEAD_BYTES, SHADOW_HEAD_BYTES};
 use crate::words::round_up;
 
-/// Segments that nobody's records take: the one that this owner could be writing to while it is deposed, and the one that
-/// the next epoch begins.
+/// Number of segments that records never use: one that this owner could be writing to when it is
+/// deposed, and one in which the next epoch starts.
 pub(crate) const RESERVE: u32 = 2;
 
-/// Segments that appends leave free when they begin one: the reserve, and the first segment of the next epoch, so that an
-/// owner whose predecessor had filled the log can write before it has made a checkpoint. Rings that are smaller than a new
-/// log's have no room for that.
+/// Returns how many segments must stay free when an append starts a new one. This is the reserve
+/// plus the next epoch's first segment, so that an owner that inherits a full log can write before
+/// its first checkpoint. Rings smaller than the default have no room for that extra segment.
 pub(crate) const fn left_by_appends(segments: u32) -> u32 {
     if segments >= SEGMENTS {
         RESERVE + 1
@@ -30,43 +34,43 @@ pub(crate) const fn left_by_appends(segments: u32) -> u32 {
     }
 }
 
-/// The end of what was written to the present segment.
+/// The write position in the current segment.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Tail {
     pub(crate) generation: Generation,
-    /// Where the last frame ends, from the segment's start.
+    /// The end of the last frame, as an offset in the segment.
     pub(crate) end: u64,
     /// The number of the next frame.
     pub(crate) number: u32,
-    /// The newest image of the partial block is in a shadow slot.
+    /// Whether the newest image of the partial block is in a shadow slot.
     pub(crate) shadowed: bool,
-    /// Which shadow slot comes next.
+    /// The shadow slot to write next.
     pub(crate) next_shadow: u64,
 }
 
-/// A write that puts a frame where it belongs.
+/// The position of a frame, and the write that stores it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Placement {
-    /// Where the frame is, from the segment's start, whatever is written where.
+    /// The frame's logical offset in the segment, even if it is written to a shadow slot.
     pub(crate) at: u64,
-    /// Bytes of the partial block that are written again in front of it.
+    /// The number of bytes of the partial block that are rewritten before the frame.
     pub(crate) lead: u64,
     pub(crate) target: Target,
 }
 
-/// What is written.
+/// The destination of a write.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Target {
-    /// The segment, from `at - lead` on.
+    /// The segment itself, starting at `at - lead`.
     Home,
-    /// The partial block's image in this shadow slot.
+    /// This shadow slot, which receives the partial block's image.
     Shadow(u64),
-    /// The segment's start: its head goes in front.
+    /// The start of a new segment, with the segment head before the frame.
     NewSegment,
 }
 
 impl Tail {
-    /// A segment that is about to be begun.
+    /// Returns the tail of an empty segment.
     pub(crate) const fn of_new(generation: Generation) -> Self {
         Self {
             generation,
@@ -77,7 +81,7 @@ impl Tail {
         }
     }
 
-    /// Where a frame of this size goes; nothing when the segment has no room.
+    /// Places a frame of `frame` bytes, or returns `None` if the segment has no room.
     pub(crate) fn place(
         &self,
         frame: u64,
@@ -123,7 +127,7 @@ impl Tail {
         home(round_up(self.end, block), 0)
     }
 
-    /// The tail after this frame was written there.
+    /// Returns the tail after writing a frame at `placement`.
     pub(crate) fn after(&self, placement: &Placement, frame: u64) -> Self {
         let shadow = matches!(placement.target, Target::Shadow(_));
         Self {

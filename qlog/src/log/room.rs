@@ -1,11 +1,13 @@
-//! How much room is left, for whom, and when a checkpoint is worth it. `FORMAT.md`, "The ring".
+//! Accounts for the ring's free space, and decides when a checkpoint is due. See `FORMAT.md`, "The
+//! ring".
 //!
 //! ```text
-//!   │ in use │ appends may begin │ an epoch's first segment │ what claims need │
-//!                                  └ LEFT_BY_APPENDS, less RESERVE ┘ └ RESERVE ┘
+//!   │ in use │ free for appends │ an epoch's first segment    │ for claims │
+//!                               └ left_by_appends() - RESERVE ┴ RESERVE ───┘
 //! ```
 //!
-//! Invariant: a checkpoint of everything that is durable makes room for an append, whoever left the ring as it is.
+//! Invariant: a checkpoint of all durable records makes room for an append, whatever state earlier
+//! owners left the ring in.
 
 use super::place::{RESERVE, left_by_appends};
 use super::{Log, State};
@@ -14,14 +16,14 @@ use crate::ids::{Generation, Lsn};
 use crate::layout::RingSet;
 use crate::storage::Storage;
 
-/// The present segment has some.
+/// Returns whether the current segment has records.
 fn has_records(state: &State) -> bool {
     let last = state.extents.last();
     last.is_some_and(|last| last.generation == state.tail.generation)
 }
 
 impl<S: Storage> Log<S> {
-    /// The segments that hold something, the present one included even while it holds nothing.
+    /// Returns the segments that hold records, plus the current one even if it is empty.
     pub(super) fn in_use(&self, state: &State) -> RingSet {
         let used = state.extents.iter().map(|extent| extent.generation);
         self.layout().ring_set(used.chain([state.tail.generation]))
@@ -44,30 +46,32 @@ impl<S: Storage> Log<S> {
         self.if_reserved(left_by_appends(self.layout().format().segments))
     }
 
-    /// How many more segments appends may begin.
+    /// Returns how many more segments appends may start.
     pub(super) fn segments_to_spare(&self, state: &State) -> u32 {
         self.segments_to_spare_beside(self.in_use(state))
     }
 
-    /// How many more segments appends may begin when these are in use.
+    /// Returns how many more segments appends could start if `used` were in use.
     fn segments_to_spare_beside(&self, used: RingSet) -> u32 {
         let segments = self.layout().format().segments;
         let free = (segments - self.left_by_appends()).saturating_sub(used.len());
         free.min(segments - (used | self.avoid).len())
     }
 
-    /// The present segment may be left for another one.
+    /// Returns whether the log may roll over to another segment.
     pub(super) fn can_roll(&self, state: &State) -> bool {
         self.segments_to_spare(state) > 0 && has_records(state)
     }
 
-    /// The present segment has records, or may have some without taking what claims need.
+    /// Returns whether the current segment already has records, or can take some without using the
+    /// reserve for claims.
     pub(super) fn data_may_go_here(&self, state: &State) -> bool {
         let used = self.in_use(state).len();
         has_records(state) || used + self.if_reserved(RESERVE) <= self.layout().format().segments
     }
 
-    /// Is there a segment to go on in when records from here on are kept?
+    /// Returns whether a segment would be free if only the records from `kept_from` on were
+    /// retained.
     pub(super) fn has_room_with(&self, kept_from: Lsn) -> bool {
         let state = self.lock();
         let kept = state
@@ -79,7 +83,7 @@ impl<S: Storage> Log<S> {
         self.segments_to_spare_beside(used) > 0
     }
 
-    /// Bytes that frames may still take before the next checkpoint.
+    /// Returns the bytes available for frames before the next checkpoint.
     pub(super) fn free_bytes(&self, state: &State) -> u64 {
         let segment = self.layout().format().segment_bytes;
         let is_left = state.roll && self.can_roll(state);
@@ -92,7 +96,8 @@ impl<S: Storage> Log<S> {
             + u64::from(self.segments_to_spare(state)) * segment
     }
 
-    /// A checkpoint now makes at least half a segment more room, or gives back the room that an epoch's first records took.
+    /// Returns whether a checkpoint would free at least half a segment, or restore the reserve that
+    /// an epoch's first records used.
     pub(super) fn wants_checkpoint(&self, state: &State) -> bool {
         let format = self.layout().format();
         let is_reserve_used = self.in_use(state).len() + self.left_by_appends() > format.segments;

@@ -1,15 +1,18 @@
-//! Those who sleep until their record is durable: two calls wake all of a batch.
+//! Wait queues for threads whose record is not yet durable. Two notifications wake a whole batch.
 //!
-//! They go by a lock of their own. Whoever is woken would else wait for the log's, beside those who append again.
+//! The queues have their own lock. Otherwise, woken threads would contend for the log's lock with
+//! threads that are already appending again.
 //!
 //! ```text
-//!   the batch in flight   sleeps at one place, in two halves: its leader wakes one, and who looks out the other
-//!   the open batch        sleeps at the other: its leader, when it is done, asks one of them to see to the log
+//!   batch in flight   waits in one queue, in two halves: the leader wakes one half,
+//!                     and the spinning thread wakes the other
+//!   open batch        waits in the other queue: when the leader has finished,
+//!                     it asks one of these waiters to take over
 //! ```
 //!
 //! Invariants:
-//! * nobody sleeps without an end: whoever goes to sleep sees first what was told before;
-//! * nobody depends on who looks out: a half that it has not woken is woken by the leader.
+//! * No wake-up is lost: a thread checks for earlier notifications before it sleeps.
+//! * Progress never depends on the spinning thread: the leader wakes any half that is still asleep.
 
 use crate::error::Poisoned;
 use crate::ids::Lsn;
@@ -17,54 +20,54 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Who looks out and does not come to look for so long has lost its processor. An interrupt takes less, another program's
-/// turn more.
+/// A gap this long between two polls means that the spinning thread was preempted. An interrupt
+/// takes less time, and another program's time slice more.
 const DISPLACED: Duration = Duration::from_micros(200);
 
-/// Between two looks at the clock.
+/// Number of polls between two clock reads.
 const LOOKS: usize = 16;
 
-/// Where there is one processor, the leader needs it.
+/// Whether there is more than one CPU. With only one, spinning would starve the leader.
 static HAS_PROCESSORS: LazyLock<bool> =
     LazyLock::new(|| std::thread::available_parallelism().is_ok_and(|count| count.get() > 1));
 
-/// All sleepers of a log.
+/// The threads that wait for a log's commits.
 pub(super) struct Sleepers {
     told: Mutex<Told>,
-    /// Every record before this one is acknowledged. It changes under the lock only.
+    /// The first LSN that is not yet acknowledged. Modified only under the lock.
     durable: AtomicU64,
-    /// Batches take them in turn.
+    /// The two queues, which batches use alternately.
     places: [Place; 2],
 }
 
-/// Where those of one batch sleep.
+/// The wait queue of one batch.
 #[derive(Default)]
 struct Place {
     halves: [Condvar; 2],
-    /// The second half may be woken, and nobody has done it.
+    /// Whether the second half still has to be woken.
     is_second_due: AtomicBool,
 }
 
-/// What sleepers go by.
+/// The lock-protected state that waiters check.
 struct Told {
     ended: Option<Poisoned>,
-    /// One who sleeps at this place is asked to look at the log.
+    /// For each queue, whether one waiter has been asked to take over the log.
     is_asked: [bool; 2],
-    /// So many sleep in each half of each place.
+    /// The number of threads asleep in each half of each queue.
     asleep: [[u32; 2]; 2],
 }
 
-/// Why somebody no longer sleeps.
+/// The reason why a wait ended.
 pub(super) enum Woken {
     /// The record is durable.
     Durable,
-    /// The handle has ended before it was.
+    /// The handle was poisoned before the record became durable.
     Ended(Poisoned),
-    /// Somebody has to see to the next frame.
+    /// The next frame needs a leader.
     Asked,
-    /// It has slept for as long as it wanted to.
+    /// The timeout expired.
     TimeIsOver,
-    /// It looked out, and others took its processor.
+    /// The thread was preempted while spinning.
     Displaced,
 }
 
@@ -81,7 +84,7 @@ impl Sleepers {
         }
     }
 
-    /// Sleeps until this record, which is in this batch, is durable, or there is another reason to look at the log.
+    /// Sleeps until the record `lsn` of `batch` is durable, or the caller has to recheck the log.
     pub(super) fn sleep(&self, batch: u64, lsn: Lsn, patience: Option<Duration>) -> Woken {
         let place = place_of(batch);
         let mut told = self.lock();
@@ -115,7 +118,8 @@ impl Sleepers {
         }
     }
 
-    /// As [`Self::sleep`], but only for a while; then it looks, until `at_most` is over.
+    /// Like [`Self::sleep`], but sleeps only for `after` and then spins until `at_most` has
+    /// elapsed.
     pub(super) fn look_out(
         &self,
         batch: u64,
@@ -149,13 +153,14 @@ impl Sleepers {
         Woken::TimeIsOver
     }
 
-    /// This batch is durable, and so is everything before this record.
+    /// Wakes the waiters of `batch`, now that all records before `durable` are durable.
     pub(super) fn wake(&self, batch: u64, durable: Lsn) {
         let place = &self.places[place_of(batch)];
         let told = self.lock();
         let [first, second] = told.asleep[place_of(batch)];
         place.is_second_due.store(second > 0, Ordering::Relaxed);
-        // The next leader may have been here first. Who sees this sees what is due.
+        // Use the maximum, because the next leader may have got here first. `Release` also
+        // publishes `is_second_due`.
         self.durable.fetch_max(durable.0, Ordering::Release);
         drop(told);
         if first > 0 {
@@ -164,7 +169,7 @@ impl Sleepers {
         self.wake_second_half(batch);
     }
 
-    /// Wakes the second half, unless somebody else has.
+    /// Wakes the second half, unless another thread already has.
     fn wake_second_half(&self, batch: u64) {
         let place = &self.places[place_of(batch)];
         if place.is_second_due.swap(false, Ordering::Relaxed) {
@@ -172,17 +177,17 @@ impl Sleepers {
         }
     }
 
-    /// One of this batch is to look at the log.
+    /// Asks one waiter of `batch` to take over the log.
     pub(super) fn ask_one(&self, batch: u64) {
         let place = place_of(batch);
         self.lock().is_asked[place] = true;
-        // It may be in either half; a second one sleeps on.
+        // The waiter may be in either half. If two wake up, one goes back to sleep.
         for half in &self.places[place].halves {
             half.notify_one();
         }
     }
 
-    /// Nothing more becomes durable.
+    /// Fails all current and future waits for records that are not yet durable.
     pub(super) fn end(&self, why: &Poisoned) {
         self.lock().ended.get_or_insert_with(|| why.clone());
         for half in self.places.iter().flat_map(|place| &place.halves) {

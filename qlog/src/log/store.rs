@@ -1,11 +1,12 @@
-//! Checkpoints and named objects: written where nothing is, read back, then named. `FORMAT.md`, "Checkpoint".
+//! Stores checkpoints and named objects. Each is written to free chunks and read back before
+//! anything refers to it. See `FORMAT.md`, "Checkpoint".
 //!
 //! ```text
 //! chunks ─flush─ read back ─► catalogue ─flush─ read back ─► superblock ─flush─► done
 //! ```
 //!
-//! Appends go on meanwhile. Until the superblock is durable the old catalogue, its chunks and its segments are
-//! untouched; after it the ones before those are free.
+//! Appends continue concurrently. The old catalogue, its chunks and its segments are untouched
+//! until the new superblock is durable. After that, their predecessors are free.
 
 use super::{Log, Roots, State};
 use crate::buffer::Aligned;
@@ -21,20 +22,22 @@ use crate::superblock::{CatalogueRef, Extent, Superblock};
 use crate::words::{round_up, small};
 use std::collections::BTreeSet;
 
-/// What a superblock keeps of the log.
+/// The part of the log that a superblock retains.
 struct Kept {
     sealed: Vec<Extent>,
     start: Generation,
     start_lsn: Lsn,
-    /// What it keeps no more.
+    /// The segments that the superblock releases.
     freed: RingSet,
 }
 
 impl<S: Storage> Log<S> {
-    /// Stores a checkpoint: `bytes` stand for all records up to and with `upto`, so that those need not be replayed.
+    /// Stores a checkpoint. `bytes` replaces all records up to and including `upto`, so that they
+    /// need not be replayed.
     ///
     /// # Errors
-    /// [`WriteError`]. After [`WriteError::Poisoned`] the next open finds this checkpoint or the one before it.
+    /// See [`WriteError`]. After [`WriteError::Poisoned`], the next open finds either this
+    /// checkpoint or the previous one.
     pub fn checkpoint(&self, upto: Lsn, bytes: &[u8]) -> Result<(), WriteError> {
         let mut roots = self.begin_change()?;
         let least = roots
@@ -52,7 +55,8 @@ impl<S: Storage> Log<S> {
         catalogue.kept_from = before.as_ref().map_or(Lsn(1), |before| before.lsn.next());
         catalogue.previous = before;
         if !self.shared.guards.on(Guard::KeepPrevious) || !self.has_room_with(catalogue.kept_from) {
-            // The records since the one before would leave no room to append: they have to go.
+            // Keeping the records since the previous checkpoint would leave no room to append, so
+            // drop them.
             catalogue.previous = None;
             catalogue.kept_from = upto.next();
         }
@@ -61,10 +65,10 @@ impl<S: Storage> Log<S> {
         Ok(())
     }
 
-    /// Stores a named object, in place of the one of this name.
+    /// Stores a named object, replacing any object with the same name.
     ///
     /// # Errors
-    /// [`WriteError`].
+    /// See [`WriteError`].
     pub fn put_object(&self, name: &str, bytes: &[u8]) -> Result<(), WriteError> {
         let mut roots = self.begin_change()?;
         let mut catalogue = roots.catalogue.clone();
@@ -85,10 +89,10 @@ impl<S: Storage> Log<S> {
         self.commit_catalogue(&mut roots, catalogue)
     }
 
-    /// Removes a named object; false when there is none of this name.
+    /// Removes a named object. Returns `false` if it does not exist.
     ///
     /// # Errors
-    /// [`WriteError`].
+    /// See [`WriteError`].
     pub fn remove_object(&self, name: &str) -> Result<bool, WriteError> {
         let mut roots = self.begin_change()?;
         let mut catalogue = roots.catalogue.clone();
@@ -99,10 +103,10 @@ impl<S: Storage> Log<S> {
         Ok(true)
     }
 
-    /// A named object; `None` when there is none of this name.
+    /// Reads a named object, or returns `None` if it does not exist.
     ///
     /// # Errors
-    /// When it is damaged or cannot be read.
+    /// Fails if the object is damaged or unreadable.
     pub fn object(&self, name: &str) -> Result<Option<Vec<u8>>, OpenError> {
         let roots = self.lock_roots();
         let object = roots.catalogue.objects.get(name);
@@ -115,7 +119,7 @@ impl<S: Storage> Log<S> {
         Ok(bytes.map(|bytes| bytes.to_vec()))
     }
 
-    /// The names of all objects.
+    /// Returns the names of all objects.
     pub fn object_names(&self) -> Vec<String> {
         self.lock_roots()
             .catalogue
@@ -125,7 +129,7 @@ impl<S: Storage> Log<S> {
             .collect()
     }
 
-    /// The handle is usable and the log is still this owner's.
+    /// Locks the roots, and checks that the handle is usable and still owns the log.
     fn begin_change(&self) -> Result<std::sync::MutexGuard<'_, Roots>, WriteError> {
         let roots = self.lock_roots();
         self.usable(&self.lock())?;
@@ -136,8 +140,9 @@ impl<S: Storage> Log<S> {
         Ok(roots)
     }
 
-    /// An epoch that stores anything has a segment, though it be without a record: when every superblock of it is lost, that
-    /// one is left to tell.
+    /// Writes the epoch's first frame if there is none yet, using a seal if there are no records.
+    /// An epoch that stores anything needs a segment, which reveals the epoch if all its
+    /// superblocks are lost.
     fn begin_epoch(&self) -> Result<(), Poisoned> {
         let mut state = self.lock();
         if state.tail.number > 0 {
@@ -168,13 +173,13 @@ impl<S: Storage> Log<S> {
         let mut free: Vec<u32> = (0..format.chunks)
             .filter(|index| !taken.contains(index))
             .collect();
-        // Odd epochs begin at the other end, away from what the owner before may still have under way.
+        // Odd epochs allocate from the other end, away from the previous owner's in-flight writes.
         if !self.epoch.0.is_multiple_of(2) {
             free.reverse();
         }
         let needed = small(bytes.len()).div_ceil(format.chunk_bytes);
         let mut indexes: Vec<u32> = free.into_iter().take(needed as usize).collect();
-        indexes.sort_unstable(); // So that those side by side are read at once.
+        indexes.sort_unstable(); // Adjacent chunks can then be read together.
         if small(indexes.len()) < needed {
             return Err(WriteError::NoChunks {
                 needed,
@@ -209,7 +214,7 @@ impl<S: Storage> Log<S> {
         Ok(object)
     }
 
-    /// Writes a catalogue where the older one is, and names it.
+    /// Writes a catalogue over the older one, and then a superblock that refers to it.
     fn commit_catalogue(
         &self,
         roots: &mut Roots,
@@ -261,8 +266,8 @@ impl<S: Storage> Log<S> {
         Ok(())
     }
 
-    /// The one of this epoch's two catalogues that is not in use. An owner before or after has the other two, so a late
-    /// write of it hits none that counts.
+    /// Returns the unused one of this epoch's two catalogue slots. Adjacent epochs use the other
+    /// two, so their late writes cannot damage a live catalogue.
     fn next_catalogue(&self, roots: &Roots) -> u8 {
         let first = if self.epoch.0.is_multiple_of(2) { 0 } else { 2 };
         let [newest, previous] = roots
@@ -276,8 +281,8 @@ impl<S: Storage> Log<S> {
         }
     }
 
-    /// What the next superblock names: the segments whose records are kept, and the present one. One look, at a moment
-    /// when no segment is being begun.
+    /// Returns the segments for the next superblock: those with retained records, and the current
+    /// one. The state is read once, while no new segment is being started.
     fn kept(&self, roots: &Roots, kept_from: Lsn) -> Result<Kept, Poisoned> {
         let is_begun = |state: &State| state.writer.is_some() || state.tail.number > 1;
         let state = self.lock_when(is_begun)?;
@@ -290,7 +295,7 @@ impl<S: Storage> Log<S> {
         let (own, sealed): (Vec<_>, Vec<_>) = kept.into_iter().partition(is_own);
         let first = own.first();
         Ok(Kept {
-            // Without a record the present one is the epoch's first.
+            // If there are no records, the current segment is the epoch's first.
             start: first.map_or(roots.superblock.start, |first| first.generation),
             start_lsn: first.map_or(roots.superblock.start_lsn, |first| first.first_lsn),
             freed: self.in_use(&state).without(places),
@@ -298,8 +303,8 @@ impl<S: Storage> Log<S> {
         })
     }
 
-    /// Segments that the superblock which was just written does not name are free. Those begun while it was written
-    /// come behind its start.
+    /// Frees the segments that the new superblock no longer refers to. Segments started during its
+    /// write come after its start, and are kept.
     fn forget(&self, superblock: &Superblock) {
         let named = |extent: &Extent| {
             extent.generation >= superblock.start || superblock.sealed.contains(extent)

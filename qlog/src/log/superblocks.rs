@@ -1,4 +1,5 @@
-//! Writing superblocks: over the one before the last, both copies, made durable, and looked up again.
+//! Writes superblocks. Both copies overwrite the second newest superblock, are made durable, and
+//! are read back.
 
 use super::{Log, Roots};
 use crate::buffer::Aligned;
@@ -12,7 +13,7 @@ use crate::superblock::{Parsed, Superblock};
 use std::io;
 use std::sync::PoisonError;
 
-/// Writes both copies, and looks whether they are there.
+/// Writes both copies and verifies them by reading back.
 pub(super) fn replace<S: Storage>(
     storage: &S,
     layout: &Layout,
@@ -46,7 +47,7 @@ pub(super) fn write<S: Storage>(
     written.map_err(|error| (offsets[0], error))
 }
 
-/// Where its copies go.
+/// Returns the offsets of the superblock's two copies.
 fn places(layout: &Layout, superblock: &Superblock, guards: Guards) -> [u64; 2] {
     let slot = if guards.on(Guard::SlotByEpoch) {
         Layout::slot_of(superblock.epoch)
@@ -61,7 +62,7 @@ fn places(layout: &Layout, superblock: &Superblock, guards: Guards) -> [u64; 2] 
     [0, 1].map(|copy| layout.superblock(slot, bank, copy))
 }
 
-/// All places as they are on the medium, in one look.
+/// Reads all superblock places from the medium in one pass.
 pub(super) fn look<S: Storage>(
     storage: &S,
     layout: &Layout,
@@ -73,7 +74,8 @@ pub(super) fn look<S: Storage>(
     })
 }
 
-/// Is each copy there? One that did not arrive would leave the root of the log on one leg without a word.
+/// Checks that both copies are on the medium. A lost write would silently leave the log's root
+/// without redundancy.
 pub(super) fn are_written(
     found: &[Place],
     layout: &Layout,
@@ -99,7 +101,7 @@ pub(super) fn are_written(
     }
 }
 
-/// The newest of these, if it can be told.
+/// Returns the newest superblock in `found`, or an error if there is no unique one.
 pub(super) fn newest(found: &[Place]) -> Result<Superblock, String> {
     let newest = roots::choose(found).map_err(|error| error.to_string())?;
     let newest = newest.ok_or_else(|| "no superblock can be read".to_owned())?;
@@ -113,7 +115,7 @@ pub(super) fn newest(found: &[Place]) -> Result<Superblock, String> {
 }
 
 impl<S: Storage> Log<S> {
-    /// The next superblock takes the place of the last; an error ends the handle.
+    /// Writes the next superblock. An error poisons the handle.
     pub(super) fn replace_superblock(
         &self,
         roots: &mut Roots,
@@ -131,8 +133,8 @@ impl<S: Storage> Log<S> {
         self.prove()
     }
 
-    /// Looks whether the claim is there, unless that was seen before: in both copies, before there is more than one frame
-    /// that depends on it. Returns the places if it has read them.
+    /// Checks, once, that both copies of the claim are on the medium. This must happen before a
+    /// second frame depends on the claim. Returns the places if they were read.
     pub(super) fn see_claim(&self) -> Result<Option<Vec<Place>>, String> {
         let mut unseen = self.unseen.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(claim) = &*unseen else {
@@ -146,7 +148,8 @@ impl<S: Storage> Log<S> {
         Ok(Some(found))
     }
 
-    /// Is the newest superblock still this handle's? `seen` are the places, if they were just read.
+    /// Checks that the newest superblock is still this handle's. `seen` holds the places if they
+    /// were just read.
     pub(super) fn recheck_owner(
         &self,
         roots: &Roots,
@@ -174,7 +177,7 @@ impl<S: Storage> Log<S> {
         self.fencing.check().map_err(|why| self.fail(why, true))
     }
 
-    /// Ends the handle.
+    /// Poisons the handle.
     pub(super) fn fail(&self, cause: String, fenced: bool) -> WriteError {
         let mut state = self.lock();
         self.poison(&mut state, cause, fenced).into()

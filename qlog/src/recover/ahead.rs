@@ -1,16 +1,18 @@
-//! The next pieces of a log are read while the present one is checked: by three threads in turn, since a disk does more when
-//! it is asked for more than one thing, along a plan that was made from the heads of the segments. They also work out one
-//! of the two sums of each body, the one that takes longer. The other one is left to whoever checks, since its records are
-//! near in memory then.
+//! Read-ahead: reads the next pieces of a log while the current one is verified.
 //!
-//! Decides nothing: what the plan did not foresee is read when it is asked for, and a sum that is not known is worked out
-//! then.
+//! Three threads take turns, because a disk is faster with several requests in flight. They follow
+//! a plan made from the segment heads, and also compute the slower of each body's two checksums.
+//! The verifier computes the other, which also brings the records into its cache.
+//!
+//! Read-ahead never affects the result. Unplanned pieces are read on demand, and missing checksums
+//! are computed then.
 //!
 //! ```text
-//!   window ──request: next piece, a slot──► readers ──the slot, a sum of each body──► window, which copies it
+//!   window ──next piece, a slot──► readers ──the slot, body checksums──► window, which copies it
 //! ```
 //!
-//! All slots are in one piece of memory, as small as will do: memory that nobody has touched for long costs more than a copy.
+//! All slots share one allocation that is as small as possible, because touching cold memory costs
+//! more than a copy.
 
 use super::Frame;
 use crate::buffer::Aligned;
@@ -24,20 +26,20 @@ use std::ops::Range;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::Scope;
 
-/// Less than this is not worth a thread.
+/// Plans up to this many bytes do not justify threads.
 const WORTH_BYTES: usize = 4 << 20;
 
-/// Threads that read.
+/// Number of reader threads.
 const READERS: usize = 3;
 
-/// Pieces that are read ahead.
+/// Number of pieces read ahead.
 const DEPTH: usize = 4;
 
-/// A part of the region, of whole blocks, which a window will ask for.
+/// A block-aligned range of the region that a window will request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Piece {
     pub(super) range: Range<u64>,
-    /// Whoever wrote its segment last, if the heads say the truth.
+    /// The segment's latest generation, according to the heads.
     pub(super) generation: Generation,
 }
 
@@ -52,12 +54,13 @@ struct Answer<'m> {
     sums: BodySums,
 }
 
-/// The CRC-32 of the bodies of frames as they were read, by the places of the frames in the region.
+/// The CRC-32 of each frame body as read, by the frame's offset in the region.
 #[derive(Default)]
 pub(super) struct BodySums(Vec<(u64, u32)>);
 
 impl BodySums {
-    /// Of all frames that are whole in this piece. What only looks like a frame does no harm: nobody asks for it.
+    /// Computes the checksums of all frames that lie entirely in this piece. False matches are
+    /// harmless, because they are never looked up.
     fn work_out(shared: &Frame, piece: &Piece, bytes: &[u8]) -> Self {
         let mut found = Vec::new();
         let mut at = 0;
@@ -76,14 +79,14 @@ impl BodySums {
         Self(found)
     }
 
-    /// Of the frame at this place.
+    /// Returns the checksum for the frame at offset `place`.
     pub(super) fn of(&self, place: u64) -> Option<u32> {
         let index = self.0.binary_search_by_key(&place, |(place, _)| *place);
         Some(self.0[index.ok()?].1)
     }
 }
 
-/// Memory for what is read ahead along this plan; none when it is not worth it.
+/// Allocates the read-ahead buffer for `plan`. It is empty if the plan is too small to benefit.
 pub(super) fn memory_for(plan: &[Piece]) -> Aligned {
     let bytes = || plan.iter().map(Piece::bytes);
     let slots = if bytes().sum::<usize>() > WORTH_BYTES {
@@ -100,26 +103,26 @@ impl Piece {
     }
 }
 
-/// A thread, which answers in the order in which it is asked.
+/// A reader thread, which replies in request order.
 struct Reader<'m> {
     requests: Sender<Request<'m>>,
     answers: Receiver<Answer<'m>>,
 }
 
-/// Who asks for pieces before they are needed.
+/// Requests pieces before they are needed.
 pub(super) struct Ahead<'m> {
-    /// In the order in which they will be needed.
+    /// The pieces, in the order in which they will be needed.
     plan: Vec<Piece>,
     readers: Vec<Reader<'m>>,
-    /// So many pieces were asked for: the readers take turns.
+    /// The number of requests so far, used to pick readers round-robin.
     asked: usize,
-    /// What was asked for and not taken yet, in order, and of which reader.
+    /// The requested pieces that have not been consumed, in order, each with its reader's index.
     pending: VecDeque<(Piece, usize)>,
     free: Vec<&'m mut [u8]>,
 }
 
 impl<'m> Reader<'m> {
-    /// Starts the thread; it ends when the value is dropped.
+    /// Starts the thread, which exits when the `Reader` is dropped.
     fn start<'scope, S: Storage>(
         scope: &'scope Scope<'scope, '_>,
         storage: &'scope S,
@@ -151,7 +154,8 @@ impl<'m> Reader<'m> {
 }
 
 impl<'m> Ahead<'m> {
-    /// Begins to read into what [`memory_for`] gave, if it gave any.
+    /// Starts reading into the buffer from [`memory_for`]. Returns `None` if it is empty or no
+    /// thread starts.
     pub(super) fn start<'scope, S: Storage>(
         scope: &'scope Scope<'scope, '_>,
         storage: &'scope S,
@@ -163,9 +167,9 @@ impl<'m> Ahead<'m> {
         'm: 'scope,
     {
         let slot_bytes = (memory.len() / DEPTH).max(1);
-        // Touched once: else each thread might wait for the kernel to clear it.
+        // Touch the buffer once, or each thread might wait for the kernel to zero it.
         *memory.first_mut()? = 0;
-        // Without a thread everything is read when it is needed.
+        // If no thread starts, everything is read on demand.
         let readers: Vec<_> = (0..READERS)
             .map_while(|_| Reader::start(scope, storage, shared).ok())
             .collect();
@@ -183,7 +187,7 @@ impl<'m> Ahead<'m> {
         Some(ahead)
     }
 
-    /// Copies the piece, when it is the next one that was read ahead.
+    /// Copies the requested piece, if it is the next one that was read ahead.
     pub(super) fn take(
         &mut self,
         offset: u64,
@@ -201,13 +205,14 @@ impl<'m> Ahead<'m> {
         self.readers[reader].answers.recv().ok()
     }
 
-    /// Asks for what the plan has behind the piece that begins here.
+    /// Requests the planned pieces that follow the one at `offset`.
     pub(super) fn go_on_behind(&mut self, offset: u64) {
         let is_here = |piece: &Piece| piece.range.start == offset;
         let Some(here) = self.plan.iter().position(is_here) else {
             return;
         };
-        // What was asked for before is the beginning of it, unless the plan was left.
+        // The pending requests normally come next. Discard them if reading has deviated from the
+        // plan.
         while self
             .pending
             .front()
@@ -220,7 +225,7 @@ impl<'m> Ahead<'m> {
         self.ask(here + 1..here + 1 + DEPTH);
     }
 
-    /// Asks for these pieces of the plan. Those that were asked for already come first.
+    /// Requests these pieces of the plan, skipping the leading ones that are already pending.
     fn ask(&mut self, wanted: Range<usize>) {
         let already = self.pending.len();
         for next in wanted.skip(already) {
@@ -241,7 +246,7 @@ impl<'m> Ahead<'m> {
     }
 }
 
-/// A length inside a piece.
+/// Converts a length within a piece to `usize`.
 fn in_memory(bytes: u64) -> usize {
     usize::try_from(bytes).expect("a piece is in memory")
 }

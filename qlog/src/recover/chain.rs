@@ -1,7 +1,8 @@
-//! The segments in order: those that claims have sealed, then those of the last epoch.
+//! Walks the segments in order: first those that claims have sealed, then those of the last epoch.
 //!
-//! A sealed segment must reach its end to the byte. The last epoch's go on from each other by their heads, and the
-//! last of them ends where `tail` finds that nothing later can have been acknowledged.
+//! A sealed segment must reach exactly its recorded end. The last epoch's segments are linked by
+//! their heads, and the final one ends where `tail` finds that nothing later can have been
+//! acknowledged.
 
 use super::ahead::{self, Ahead, Piece};
 use super::cursor::Cursor;
@@ -21,19 +22,19 @@ use crate::superblock::{Extent, Superblock};
 use crate::words::small;
 use std::collections::BTreeSet;
 
-/// What the segments hold.
+/// The result of walking the segments.
 pub(crate) struct Chain {
     /// Every segment with records, sealed ones first.
     pub(crate) extents: Vec<Extent>,
     pub(crate) last: Generation,
     pub(crate) highest: Generation,
     pub(crate) next: Lsn,
-    /// The last frame has records, and nothing that was written later proves that it was flushed.
+    /// Whether the last frame has records and no later write proves that it was flushed.
     pub(crate) is_last_unproved: bool,
 }
 
-/// Walks all segments that a reader from `covered` on needs, and hands out their records. `heads` are those of the ring's
-/// segments, or of those that matter; `spare` is memory that nobody needs any more.
+/// Walks all segments with records after `covered`, and replays those records. `heads` holds all
+/// segment heads, or only the relevant ones. `spare` is a buffer that may be reused.
 #[expect(clippy::too_many_arguments, reason = "one call, from two places")]
 pub(crate) fn walk<S: Storage>(
     storage: &S,
@@ -69,7 +70,7 @@ pub(crate) fn walk<S: Storage>(
     })
 }
 
-/// What will be read, when the heads say the truth: each segment up to its end, in order.
+/// Predicts the reads from the heads: each segment up to its end, in order.
 fn plan(
     shared: &Frame,
     superblock: &Superblock,
@@ -100,7 +101,7 @@ fn plan(
         in_use = in_use | layout.ring_set([generation]);
     }
     if superblock.clean.is_none() {
-        // Those that may have been begun next are looked through.
+        // The segments that may have been started next are also scanned.
         let next = superblock.may_come_next(layout, generation, in_use);
         let next: BTreeSet<_> = next.into_iter().flatten().collect();
         let reach = reach_of_first(layout.block());
@@ -113,27 +114,28 @@ struct Walk<'a, S> {
     storage: &'a S,
     shared: &'a Frame,
     superblock: &'a Superblock,
-    /// The checkpoint covers everything up to here.
+    /// The last LSN that the checkpoint covers.
     covered: Lsn,
     replay: &'a mut dyn Replay,
     notes: &'a mut Vec<Note>,
-    /// Nothing from its first record on is handed out: what is there of the epochs before was cut off.
+    /// The error for an epoch that no superblock knows. Replay stops at its first LSN, where it cut
+    /// the earlier epochs.
     ahead: Option<Corrupt>,
     heads: Vec<Option<Head>>,
-    /// The record after the last one that was walked over; none before the first segment.
+    /// The LSN after the last record visited, or `None` before the first segment.
     next: Option<Lsn>,
-    /// What one segment was read into, and the next will be.
+    /// The read buffers, reused from one segment to the next.
     memory: Memory<'a>,
-    /// The segments of the last epoch that were read whole: nobody can have begun them again.
+    /// The last epoch's segments that were read completely, and so cannot have been reused.
     whole: Vec<u32>,
-    /// Where the last frame with records ends, when a seal is behind it.
+    /// The end of the last data frame, if a seal follows it.
     before_seal: Option<Cursor>,
     is_last_unproved: bool,
 }
 
 impl<'a, S: Storage> Walk<'a, S> {
-    /// An epoch that no superblock knows refuses the log; what is good before it is handed out all the same, for a
-    /// rescue.
+    /// Walks the whole log. An epoch that no superblock knows is an error, but the records before
+    /// it are still replayed for salvage.
     fn all(mut self) -> Result<Chain, OpenError> {
         let chain = self.segments();
         match (self.ahead, chain) {
@@ -192,7 +194,8 @@ impl<'a, S: Storage> Walk<'a, S> {
         SegmentReader::new(self.storage, *self.shared, generation, memory)
     }
 
-    /// The records before this one must be there, or covered; and no other ones.
+    /// Checks that a segment starting at `first` leaves no gap or overlap, except in records that
+    /// the checkpoint covers.
     fn begin_segment(&mut self, first: Lsn, offset: u64) -> Result<(), OpenError> {
         let next = self.next.unwrap_or(self.covered.next());
         let wanted = self.covered.next();
@@ -215,7 +218,7 @@ impl<'a, S: Storage> Walk<'a, S> {
         .into())
     }
 
-    /// A segment of an earlier epoch, whose end a claim has written down.
+    /// Replays a segment of an earlier epoch, whose end a claim has recorded.
     fn sealed(&mut self, extent: &Extent) -> Result<(), OpenError> {
         let mut reader = self.reader(extent.generation).up_to(u64::from(extent.end));
         self.begin_segment(extent.first_lsn, reader.offset(0))?;
@@ -262,7 +265,8 @@ impl<'a, S: Storage> Walk<'a, S> {
         }
     }
 
-    /// Where the first frame of a segment is, and the chain sum before it when the head is whole.
+    /// Returns a cursor at the segment's first frame, with the head's chain sum if the head is
+    /// intact.
     fn first_cursor(&mut self, reader: &mut SegmentReader<'_, S>, mut first: Expected) -> Cursor {
         first.previous = reader.head().map(|head| head.sum);
         if first.previous.is_none() {
@@ -275,7 +279,7 @@ impl<'a, S: Storage> Walk<'a, S> {
         }
     }
 
-    /// Frames as long as they verify, but none beyond `end`.
+    /// Replays frames until one fails verification or `end` is reached.
     fn run(&mut self, reader: &mut SegmentReader<'_, S>, mut cursor: Cursor, end: u32) -> Cursor {
         while cursor.at < u64::from(end) {
             let Some(frame) = reader.next_frame(cursor.at, cursor.expected) else {
@@ -317,7 +321,7 @@ impl<'a, S: Storage> Walk<'a, S> {
         }
     }
 
-    /// Damage whose records the checkpoint covers is stepped over.
+    /// Skips damage if the checkpoint covers the affected records.
     fn resume(
         &mut self,
         reader: &SegmentReader<'_, S>,
@@ -346,7 +350,7 @@ impl<'a, S: Storage> Walk<'a, S> {
         });
     }
 
-    /// The segments that the last epoch wrote, and the generation of the last of them.
+    /// Replays the last epoch. Returns its extents and the generation of its final segment.
     fn last_epoch(&mut self) -> Result<(Vec<Extent>, Generation), OpenError> {
         let superblock = self.superblock;
         let mut extents = Vec::new();
@@ -355,7 +359,7 @@ impl<'a, S: Storage> Walk<'a, S> {
             return Ok((extents, generation));
         }
         let mut first_lsn = superblock.start_lsn;
-        // What earlier epochs wrote was flushed before the next one was claimed.
+        // Earlier epochs were flushed before the next one was claimed.
         (self.before_seal, self.is_last_unproved) = (None, false);
         loop {
             let planned = successor(superblock, &self.heads, generation);
@@ -381,7 +385,7 @@ impl<'a, S: Storage> Walk<'a, S> {
             };
             let end = loop {
                 cursor = self.run(&mut reader, cursor, u32::MAX);
-                // Nothing of this segment was written after the one that goes on from here.
+                // If the successor continues from exactly here, this segment has no later frames.
                 let ends_here = planned.is_some_and(|next| cursor.is_where(generation, &next));
                 let later = (!ends_here)
                     .then(|| reader.later_frame(cursor.at, cursor.expected))
@@ -391,11 +395,11 @@ impl<'a, S: Storage> Walk<'a, S> {
                     continue;
                 }
                 let is_closed = cursor.is_end_of(generation, superblock.clean);
-                // Of this segment only what was found is needed from here on.
+                // Only this segment's findings are still needed, so its buffers can be lent out.
                 self.memory = reader.lend_memory();
                 let evidence = tail::Evidence {
                     later,
-                    // Whoever closed the log has begun nothing behind it.
+                    // An owner that closed the log has not started another segment.
                     next_segment: if is_closed {
                         None
                     } else {
@@ -413,7 +417,8 @@ impl<'a, S: Storage> Walk<'a, S> {
                 self.notes.push(Note::SegmentHead { offset });
             }
             self.next = Some(cursor.expected.lsn);
-            // The seal itself may be in the disk's cache only, and what the next superblock names must not be.
+            // Exclude a trailing seal. It may be only in the disk's cache, and the next superblock
+            // may refer only to durable data.
             let named = self.before_seal.take().unwrap_or(cursor);
             extents.push(Extent {
                 generation,
@@ -431,7 +436,7 @@ impl<'a, S: Storage> Walk<'a, S> {
                     return Err(self.ring_without_end(generation));
                 }
                 End::GoesOn(next) => {
-                    // Where its own head is at home nobody began another lap.
+                    // If the segment still has its own head in place, no later lap has reused it.
                     let index = self.shared.layout.ring_index(generation);
                     let at_home = self.heads[index as usize]
                         .is_some_and(|head| head.generation == generation);
@@ -444,7 +449,8 @@ impl<'a, S: Storage> Walk<'a, S> {
         }
     }
 
-    /// A ring cannot hold more segments than it has: each of them would have been begun again while it was needed.
+    /// Builds the error for a chain that is longer than the ring, which would mean that segments
+    /// were reused while still needed.
     fn ring_without_end(&self, generation: Generation) -> OpenError {
         let layout = &self.shared.layout;
         let offset = layout.segment(layout.ring_index(generation));
@@ -457,10 +463,10 @@ impl<'a, S: Storage> Walk<'a, S> {
         })
     }
 
-    /// The head of the segment that goes on from this one, or any later one of the epoch.
+    /// Returns the head of this segment's successor, or of any later segment of the epoch.
     ///
-    /// Where no head is, frames are looked for in the segments that the owner may have begun next; and in all of them when
-    /// something says that there is more behind this one.
+    /// If heads are missing, the segments that the owner may have started next are scanned for
+    /// frames. All segments are scanned if there is evidence that the log continues.
     fn next_segment(
         &mut self,
         generation: Generation,
@@ -478,7 +484,8 @@ impl<'a, S: Storage> Walk<'a, S> {
         let in_use = sealed | layout.ring_set(own.chain([generation]));
         let next = superblock.may_come_next(&layout, generation, in_use);
         let is_later = |head: &Head| self.is_own(head) && head.generation > generation;
-        // What the superblock knows to be durable may be in a segment that was begun when others were in use than now.
+        // Records below the watermark may be in a segment that was chosen when a different set was
+        // in use.
         let there_is_more =
             superblock.durable > cursor.expected.lsn || self.heads.iter().flatten().any(is_later);
         (generation.0 + 1..generation.0 + ring)
@@ -494,7 +501,8 @@ impl<'a, S: Storage> Walk<'a, S> {
         head.epoch == self.superblock.epoch && head.incarnation == self.superblock.incarnation
     }
 
-    /// The head of this generation, if the epoch began it. A lost one is found only when the segment is looked through.
+    /// Returns the head of generation `next` if this epoch started it. A lost head is detected only
+    /// if `should_scan` is set.
     fn begun(
         &mut self,
         next: Generation,
@@ -514,7 +522,8 @@ impl<'a, S: Storage> Walk<'a, S> {
             .reader(next)
             .up_to(reach_of_first(self.shared.layout.block()));
         let head = reader.head().filter(|head| self.is_own(head));
-        // Its head may be damaged, or was never written although that was told; frames behind it are as good a proof.
+        // The head may be damaged, or its acknowledged write may have been lost. The frames after
+        // it prove equally well that the segment was started.
         let begun = head.or_else(|| {
             let header = reader.any_frame(epoch, incarnation)?;
             Some(self.lost_head(&header, generation, cursor))
@@ -523,8 +532,9 @@ impl<'a, S: Storage> Walk<'a, S> {
         begun
     }
 
-    /// What a head must have said, if the frame behind it goes on from here: the frame has its sum. If it does not,
-    /// nobody knows what it said.
+    /// Reconstructs a lost head on the assumption that its segment continues from `cursor`, and
+    /// checks that against the chain sum in the first frame. On a mismatch, the predecessor is left
+    /// unknown.
     fn lost_head(&self, first: &Header, generation: Generation, cursor: Cursor) -> Head {
         let head = Head {
             previous: generation,

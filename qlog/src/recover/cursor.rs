@@ -1,11 +1,11 @@
-//! A place in a segment, and whether it is where something goes on, or ends.
+//! A position in a segment, and checks for whether the log continues or ends there.
 
 use super::reader::Expected;
 use crate::ids::Generation;
 use crate::segment::Head;
 use crate::superblock::Extent;
 
-/// A place in a segment, and what must come there.
+/// A position in a segment, with the values expected in the next frame.
 #[derive(Clone, Copy)]
 pub(crate) struct Cursor {
     pub(crate) at: u64,
@@ -13,7 +13,7 @@ pub(crate) struct Cursor {
 }
 
 impl Cursor {
-    /// Is this where the segment of this head goes on from?
+    /// Returns whether the segment of `head` continues from exactly this position.
     pub(crate) fn is_where(&self, generation: Generation, head: &Head) -> bool {
         let sum = self.expected.previous;
         head.previous == generation
@@ -22,7 +22,7 @@ impl Cursor {
             && sum.is_none_or(|sum| sum == head.previous_sum)
     }
 
-    /// Is this where the owner closed the log?
+    /// Returns whether the owner closed the log at this position.
     pub(super) fn is_end_of(&self, generation: Generation, closed: Option<Extent>) -> bool {
         closed.is_some_and(|closed| {
             closed.generation == generation

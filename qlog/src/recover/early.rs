@@ -1,7 +1,8 @@
-//! The newest checkpoint, read while the disk is still another's: whoever waits for it has the time, and after the win only
-//! what may have changed since has to be read.
+//! Caches the newest checkpoint while another node still owns the disk. A waiting node has time for
+//! that, and after winning it reads only what may have changed.
 //!
-//! Invariant: what was read early serves only where the superblock that counts by then names its sums.
+//! Invariant: cached data is used only if it matches the checksums in the superblock that is then
+//! in effect.
 
 use super::{Frame, Note, roots, state};
 use crate::error::OpenError;
@@ -12,11 +13,12 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Reads the newest checkpoint, and lets the storage remember it for the next [`crate::open`]. Writes nothing, and disturbs
-/// no owner. What is remembered already is not read again.
+/// Reads the newest checkpoint and lets the storage cache it for the next [`crate::open`]. This
+/// writes nothing and does not disturb the owner. A checkpoint that is already cached is not read
+/// again.
 ///
 /// # Errors
-/// [`OpenError`]; nothing depends on it.
+/// Returns an [`OpenError`], which is safe to ignore.
 pub fn look_ahead<S: Storage>(storage: &S) -> Result<(), OpenError> {
     CheckedReads::pass(storage, remember_checkpoint)
 }
@@ -37,7 +39,7 @@ fn remember_checkpoint(storage: &CheckedReads<'_>) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// As [`state::load`], from memory where that has what the superblock names.
+/// Like [`state::load`], but uses the cache if it matches the superblock.
 pub(super) fn load<S: Storage>(
     storage: &S,
     shared: &Frame,
@@ -52,20 +54,20 @@ pub(super) fn load<S: Storage>(
         notes.extend(told);
         return found;
     }
-    // It was out of date.
+    // The cache was out of date.
     state::load(storage, shared, superblock, notes)
 }
 
-/// What is done with memory.
+/// How reads use the cache.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Way {
-    /// What is remembered is not read.
+    /// Serve reads from the cache when possible.
     Recall,
-    /// What is read is kept, to be remembered.
+    /// Read from the medium, and collect the data for the cache.
     Keep,
 }
 
-/// A region, and what of it somebody remembers.
+/// A storage wrapper that uses or fills the checkpoint cache.
 struct Region<'a, S> {
     storage: &'a S,
     way: Way,

@@ -1,4 +1,5 @@
-//! The heads of the ring's segments: which segment goes on from which, and whether an epoch is ahead of the superblocks.
+//! Reads the segment heads, which link the segments and reveal any epoch that is newer than the
+//! superblocks.
 
 use super::Frame;
 use super::held::Held;
@@ -12,7 +13,7 @@ use crate::segment::{HEAD_BYTES, Head};
 use crate::storage::Storage;
 use crate::superblock::Superblock;
 
-/// The head of the last epoch that says to go on from this segment.
+/// Returns the head in the last epoch that names `generation` as its predecessor.
 pub(super) fn successor(
     superblock: &Superblock,
     heads: &[Option<Head>],
@@ -27,7 +28,7 @@ pub(super) fn successor(
     })
 }
 
-/// The heads of all segments of the ring, as whoever wrote them last left them.
+/// Reads the latest head of every segment in the ring.
 pub(crate) fn read_heads<S: Storage>(storage: &S, shared: &Frame) -> Vec<Option<Head>> {
     let indexes = 0..shared.layout.format().segments;
     indexes
@@ -35,7 +36,8 @@ pub(crate) fn read_heads<S: Storage>(storage: &S, shared: &Frame) -> Vec<Option<
         .collect()
 }
 
-/// The head of this segment. One that cannot be read is missed where it is needed.
+/// Reads one segment's head. An unreadable head yields `None`, and is detected later if it is
+/// needed.
 pub(super) fn read_head<S: Storage>(storage: &S, shared: &Frame, index: u32) -> Option<Head> {
     let layout = &shared.layout;
     let offset = layout.segment(index);
@@ -46,12 +48,14 @@ pub(super) fn read_head<S: Storage>(storage: &S, shared: &Frame, index: u32) -> 
     (layout.ring_index(generation) == index).then_some(head)
 }
 
-/// Behind a segment so many are looked at: the one that may have been begun next, and that behind it.
+/// Number of successors to check after a segment: the one that may have been started next, and the
+/// one after that.
 const BEHIND: usize = 2;
 
-/// The heads that matter when the superblocks are whole: of the last epoch's segments, of those that it may have begun
-/// next, and of those behind them, since one frame may have filled the next one and be lost. Holds what else of these
-/// segments will be read.
+/// Reads only the heads that are needed if the superblocks are intact: those of the last epoch's
+/// segments, of their possible successors, and of the segments after those, since one lost frame
+/// may have filled a whole segment. Also prefetches other parts of these segments that will be
+/// read.
 pub(super) fn that_matter<S: Storage>(
     storage: &S,
     shared: &Frame,
@@ -60,7 +64,8 @@ pub(super) fn that_matter<S: Storage>(
 ) -> Vec<Option<Head>> {
     let layout = &shared.layout;
     let (len, block) = (layout.format().segment_bytes, layout.block());
-    // A small one is read whole. Of a larger one only the head: the rest is read ahead while it is verified.
+    // Read a small segment completely. For a larger one read only the head, and leave the rest to
+    // read-ahead.
     let most = if reach_of_first(block) >= len {
         len
     } else {
@@ -74,7 +79,7 @@ pub(super) fn that_matter<S: Storage>(
     let sealed = superblock.sealed.iter().map(|extent| extent.generation);
     let in_use = layout.ring_set(sealed.chain([superblock.start]));
     let mut present = (superblock.start, in_use);
-    // An epoch that has stored a checkpoint is in its second segment, mostly.
+    // An epoch that has stored a checkpoint is usually in its second segment.
     let mut behind = BEHIND + 1;
     loop {
         let steps = steps_from(layout, superblock, present, behind);
@@ -88,7 +93,8 @@ pub(super) fn that_matter<S: Storage>(
             let index = layout.ring_index(*place);
             heads[index as usize] = read_head(&prepared, shared, index);
         }
-        // It need not be one that would come next now: others were in use when it was begun.
+        // The successor may differ from the one that would be chosen now, because other segments
+        // were in use when it was started.
         let Some(next) = successor(superblock, &heads, present.0) else {
             return heads;
         };
@@ -98,11 +104,11 @@ pub(super) fn that_matter<S: Storage>(
     }
 }
 
-/// A segment, and which are in use when it is.
+/// A segment, and the set of segments in use while it is current.
 type Step = (Generation, RingSet);
 
-/// This one, those that may have been begun behind it, those behind these, and so on for so many steps; none behind the end
-/// of a log that was closed.
+/// Returns `current` and its possible successors, level by level for `count` steps. Stops at the
+/// end of a closed log.
 fn steps_from(
     layout: &Layout,
     superblock: &Superblock,
@@ -127,7 +133,7 @@ fn steps_from(
     steps
 }
 
-/// The segments of an epoch that no superblock knows.
+/// Returns an error if a segment belongs to an epoch that no superblock knows.
 pub(crate) fn epoch_ahead(
     shared: &Frame,
     superblock: &Superblock,

@@ -1,20 +1,21 @@
-//! Parts of a region that were read together, before anybody asked for them: one command for what else would take many.
-//! Decides nothing about what they mean; what is not held is read when it is asked for.
+//! Prefetches parts of a region, merging many small reads into one command. The data is not
+//! interpreted, and anything else is read on demand.
 
 use crate::buffer::Aligned;
 use crate::storage::Storage;
 use std::io;
 use std::ops::Range;
 
-/// Parts that are nearer to each other than this are read with what lies between them: that costs less than a command.
+/// Ranges at most this far apart are merged, because reading the gap is cheaper than another
+/// command.
 const GAP_BYTES: u64 = 64 << 10;
 
-/// What is in memory, and where it was.
+/// Prefetched ranges and their contents.
 #[derive(Default)]
 pub(super) struct Held(Vec<(Range<u64>, Aligned)>);
 
 impl Held {
-    /// Reads these parts of the region, in as few pieces as is sensible. What cannot be read so is not held.
+    /// Reads these ranges, merging nearby ones. A range whose read fails is not cached.
     pub(super) fn read<S: Storage>(
         &mut self,
         storage: &S,
@@ -40,7 +41,7 @@ impl Held {
         }
     }
 
-    /// The region, with what is held of it.
+    /// Returns a view of `storage` that serves the prefetched ranges from memory.
     pub(super) const fn before<'a, S>(&'a self, storage: &'a S) -> Prepared<'a, S> {
         Prepared {
             storage,
@@ -57,7 +58,7 @@ impl Held {
     }
 }
 
-/// A region of which some parts are in memory.
+/// A read-only storage wrapper that serves prefetched ranges from memory.
 pub(super) struct Prepared<'a, S> {
     storage: &'a S,
     held: &'a Held,

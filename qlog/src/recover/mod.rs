@@ -1,16 +1,20 @@
-//! Reading a region: which root counts, which checkpoint, and every record since, or why not.
+//! Recovery: finds a region's newest superblock, its checkpoint and every later record, or reports
+//! why it cannot.
 //!
 //! ```text
-//! superblocks ──roots──► the newest ──state──► checkpoint ──chain──► segments in order ──tail──► the end
+//! superblocks ─roots─► newest ─state─► checkpoint ─chain─► segments in order ─tail─► end
 //! ```
 //!
-//! Nothing here writes. What is handed to a [`Replay`] counts only when [`open`] has returned without an error.
+//! This module never writes. Data passed to a [`Replay`] is valid only once [`open`] has returned
+//! successfully.
 //!
 //! Invariants:
-//! * the records are those from the checkpoint on, without a gap, up to the last that may have been acknowledged;
-//! * what was surely acknowledged and is not there is an error, never a shorter log;
-//! * only a medium error counts as an unreadable block; any other failed read makes the whole attempt inconclusive;
-//! * what is damaged but covered by the checkpoint, or a single bit, is a [`Note`].
+//! * The replayed records follow the checkpoint without a gap, up to the last one that may have
+//!   been acknowledged.
+//! * A missing record that was certainly acknowledged causes an error, never a shorter log.
+//! * Only a medium error counts as an unreadable block. Any other failed read makes the whole
+//!   attempt inconclusive.
+//! * Damage that the checkpoint covers, or a single flipped bit, is only a [`Note`].
 
 mod ahead;
 mod chain;
@@ -42,75 +46,77 @@ use held::Held;
 use std::fmt;
 use std::panic::resume_unwind;
 
-/// Reading the starts of segments that are smaller than this takes no longer than to start a thread.
+/// Minimum segment size for reading the heads on a separate thread. Below it, the reads take no
+/// longer than spawning one.
 const WORTH_A_THREAD: u64 = 256 << 10;
 
 /// One record.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Entry<'a> {
-    /// Its number.
+    /// The record's LSN.
     pub lsn: Lsn,
     /// The epoch that wrote it.
     pub epoch: Epoch,
-    /// What was appended.
+    /// The record's payload.
     pub bytes: &'a [u8],
 }
 
-/// Who is told what a log holds, in order.
+/// Receives the contents of a log in order.
 pub trait Replay {
-    /// The newest good checkpoint: everything up to and with `upto`. Comes first, if there is one.
+    /// Receives the newest intact checkpoint, which covers all records up to and including `upto`.
+    /// Called first, if there is a checkpoint.
     fn checkpoint(&mut self, upto: Lsn, state: &[u8]);
 
-    /// A record behind it.
+    /// Receives a record that follows the checkpoint.
     fn record(&mut self, entry: Entry<'_>);
 }
 
-/// Nobody is told.
+/// Discards everything.
 impl Replay for () {
     fn checkpoint(&mut self, _upto: Lsn, _state: &[u8]) {}
     fn record(&mut self, _entry: Entry<'_>) {}
 }
 
-/// Something that was found and did no harm this time; an operator wants to know.
+/// A finding that caused no loss, but that an operator should know about.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Note {
-    /// A superblock copy is damaged or cannot be read; another one served.
+    /// A superblock copy is damaged or unreadable, so another one was used.
     SuperblockCopy {
-        /// From the start of the region.
+        /// The byte offset in the region.
         offset: u64,
     },
-    /// The newest checkpoint or its catalogue is damaged; the one before it served.
+    /// The newest checkpoint or its catalogue is damaged, so the previous one was used.
     OlderCheckpoint {
-        /// What is damaged.
+        /// The damaged structure.
         what: &'static str,
     },
     /// The head of a segment is damaged; its frames verify without it.
     SegmentHead {
-        /// From the start of the region.
+        /// The byte offset in the region.
         offset: u64,
     },
-    /// One bit was flipped and is mended in what was handed out, not on the medium.
+    /// A flipped bit was repaired in the replayed data, but not on the medium.
     FlippedBit {
-        /// From the start of the region: of the frame.
+        /// The frame's byte offset in the region.
         offset: u64,
     },
-    /// Records are damaged that the checkpoint covers.
+    /// Some records are damaged, but the checkpoint covers them.
     CoveredDamage {
-        /// From the start of the region.
+        /// The byte offset in the region.
         offset: u64,
-        /// The first record behind it.
+        /// The first record after the damage.
         resumed_at: Lsn,
     },
-    /// A last write was cut short; it had not been acknowledged.
+    /// The last write was torn before it was acknowledged.
     TornTail {
-        /// From the start of the region.
+        /// The byte offset in the region.
         offset: u64,
-        /// The record that was not finished.
+        /// The first incomplete record.
         lsn: Lsn,
     },
-    /// Blocks cannot be read where only a write in flight can have been.
+    /// Some blocks are unreadable, but only an in-flight write can have covered them.
     UnreadableTail {
-        /// From the start of the region.
+        /// The byte offset in the region.
         offset: u64,
     },
 }
@@ -160,7 +166,7 @@ impl fmt::Display for Note {
     }
 }
 
-/// What everything of one log shares: where, whose, and which guards are on.
+/// The context shared by all operations on one log: its layout, id and enabled guards.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Frame {
     pub(crate) layout: Layout,
@@ -178,7 +184,7 @@ impl Frame {
         }
     }
 
-    /// What the sums begin with at this offset of the region.
+    /// Returns the checksum seed for this generation and region offset.
     pub(crate) fn seed(&self, generation: Generation, offset: u64) -> Seed {
         let on = |guard| self.guards.on(guard);
         Seed {
@@ -196,55 +202,57 @@ impl Frame {
         }
     }
 
-    /// Of catalogues and chunks, which no lap of the ring writes.
+    /// Returns the checksum seed for catalogues and chunks, which belong to no lap of the ring.
     pub(crate) fn seed_beside_the_log(&self, offset: u64) -> Seed {
         self.seed(Generation(0), offset)
     }
 }
 
-/// An open log that nobody writes: what was found, and the right to claim it.
+/// A recovered, read-only log, which can be claimed for writing.
 #[derive(Debug)]
 pub struct Recovered<S> {
     pub(crate) storage: S,
     pub(crate) shared: Frame,
     pub(crate) superblock: Superblock,
     pub(crate) catalogue: Catalogue,
-    /// The catalogue that was used is the first of the superblock's two.
+    /// Whether the newer of the superblock's two catalogues was used.
     pub(crate) newest_served: bool,
-    /// The segments that hold records, in order: with the last one those that the last owner had in use.
+    /// The segments that hold records, in order. Together with `last`, these are the ones that the
+    /// last owner had in use.
     pub(crate) extents: Vec<Extent>,
     /// The segment that the last epoch wrote last.
     pub(crate) last: Generation,
-    /// The highest generation anywhere.
+    /// The highest generation found.
     pub(crate) highest: Generation,
     pub(crate) next: Lsn,
     pub(crate) checkpoint: Lsn,
-    /// The last record may be in the disk's cache only.
+    /// Whether the last record may be only in the disk's cache.
     pub(crate) is_last_unproved: bool,
     pub(crate) notes: Vec<Note>,
 }
 
-/// What the newest superblock says, without a look at the log: who claimed it last, and whether it was handed over.
+/// A summary of the newest superblock, available without reading the log: the last owner, and
+/// whether it handed over.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Root {
     /// The log's own id.
     pub id: LogId,
-    /// What the cluster wrote at creation.
+    /// The cluster information stored at creation.
     pub cluster: Cluster,
     /// The last epoch that was claimed.
     pub epoch: Epoch,
-    /// Who claimed it.
+    /// The owner of that epoch.
     pub owner: Owner,
-    /// Which claim of that owner.
+    /// The random number that identifies the owner's claim.
     pub incarnation: u64,
-    /// The mark of a hand-over.
+    /// The hand-over mark, if the log is parked.
     pub parked: Option<Parked>,
 }
 
-/// Reads the superblocks, and where two of one epoch contend, which of them was used.
+/// Reads the newest superblock. If two claims of one epoch conflict, also checks which was used.
 ///
 /// # Errors
-/// [`OpenError`], but never for damage of the log itself.
+/// Returns an [`OpenError`], but never for damage outside the superblocks.
 pub fn peek<S: Storage>(storage: &S) -> Result<Root, OpenError> {
     let superblock = CheckedReads::pass(storage, |storage| {
         roots::newest(storage, Guards::ALL_ON, &mut Vec::new())
@@ -259,18 +267,18 @@ pub fn peek<S: Storage>(storage: &S) -> Result<Root, OpenError> {
     })
 }
 
-/// Reads a log and hands everything it holds to `replay`. Writes nothing.
+/// Reads a log and passes its contents to `replay`. Writes nothing.
 ///
 /// # Errors
-/// [`OpenError`]; what `replay` was told is void then.
+/// Returns an [`OpenError`], in which case everything passed to `replay` must be discarded.
 pub fn open<S: Storage>(storage: S, replay: &mut dyn Replay) -> Result<Recovered<S>, OpenError> {
     open_with(storage, replay, Guards::ALL_ON)
 }
 
-/// As [`open`], with guards switched off: for the test that each is noticed.
+/// Like [`open`], but with selected guards disabled, to test that each is needed.
 ///
 /// # Errors
-/// [`OpenError`].
+/// See [`OpenError`].
 #[doc(hidden)]
 pub fn open_with<S: Storage>(
     storage: S,
@@ -280,10 +288,11 @@ pub fn open_with<S: Storage>(
     read(storage, replay, guards, false)
 }
 
-/// As [`open`], for a rescue: what `replay` was told is good before the damage, whatever is damaged.
+/// Like [`open`], but for salvage: whatever is damaged, the data passed to `replay` before the
+/// damage is valid.
 ///
 /// # Errors
-/// [`OpenError`].
+/// See [`OpenError`].
 pub(crate) fn open_to_rescue<S: Storage>(
     storage: S,
     replay: &mut dyn Replay,
@@ -312,7 +321,7 @@ fn read_checked(
     let mut notes = Vec::new();
     let superblock = roots::newest(storage, guards, &mut notes)?;
     let shared = Frame::of(&superblock, guards);
-    // Where superblocks are damaged, the newest ones may be lost.
+    // If any superblock is damaged, the newest ones may have been lost.
     let all_heads = all_heads || !notes.is_empty();
     let read_heads = || {
         let mut held = Held::default();
@@ -324,7 +333,7 @@ fn read_checked(
         (heads, held)
     };
     let (found, (heads, held)) = std::thread::scope(|scope| {
-        // Beside the checkpoint, where both take long enough.
+        // Read the heads concurrently with the checkpoint, if both take long enough.
         let is_worth_it = superblock.catalogues[0].is_some()
             && shared.layout.format().segment_bytes >= WORTH_A_THREAD;
         let beside = is_worth_it.then(|| {
@@ -370,10 +379,11 @@ fn read_checked(
     Ok(recovered)
 }
 
-/// For a rescue, when [`open`] refuses the checkpoint: replays from the newest one that is whole. False when none is.
+/// Replays from the newest intact checkpoint, for salvage after [`open`] has rejected the
+/// checkpoint. Returns `false` if none is intact.
 ///
 /// # Errors
-/// [`OpenError`]; here `replay` was told what is good before the damage.
+/// Returns an [`OpenError`], but the data passed to `replay` before the damage remains valid.
 pub(crate) fn replay_from_any_checkpoint<S: Storage>(
     storage: &S,
     superblock: &Superblock,
@@ -399,67 +409,67 @@ pub(crate) fn replay_from_any_checkpoint<S: Storage>(
 }
 
 impl<S> Recovered<S> {
-    /// The record that comes next.
+    /// Returns the LSN of the next append.
     #[must_use]
     pub const fn next_lsn(&self) -> Lsn {
         self.next
     }
 
-    /// The last record that the checkpoint covers; 0 without one.
+    /// Returns the last LSN that the checkpoint covers, or 0 without a checkpoint.
     #[must_use]
     pub const fn checkpoint_lsn(&self) -> Lsn {
         self.checkpoint
     }
 
-    /// The last epoch that was claimed.
+    /// Returns the last claimed epoch.
     #[must_use]
     pub const fn epoch(&self) -> Epoch {
         self.superblock.epoch
     }
 
-    /// Who claimed it.
+    /// Returns the owner of the last epoch.
     #[must_use]
     pub const fn owner(&self) -> Owner {
         self.superblock.owner
     }
 
-    /// The log's own id.
+    /// Returns the log's id.
     #[must_use]
     pub const fn id(&self) -> LogId {
         self.superblock.id
     }
 
-    /// What the cluster wrote at creation.
+    /// Returns the cluster information stored at creation.
     #[must_use]
     pub const fn cluster(&self) -> &Cluster {
         &self.superblock.cluster
     }
 
-    /// The mark of a hand-over, if the last owner parked.
+    /// Returns the hand-over mark, if the last owner parked.
     #[must_use]
     pub fn parked(&self) -> Option<Parked> {
         self.superblock.parked()
     }
 
-    /// The last owner closed or parked it.
+    /// Returns whether the last owner closed or parked the log.
     #[must_use]
     pub const fn is_clean(&self) -> bool {
         self.superblock.clean.is_some()
     }
 
-    /// What was found and did no harm.
+    /// Returns the harmless findings of recovery.
     #[must_use]
     pub fn notes(&self) -> &[Note] {
         &self.notes
     }
 
-    /// Where everything is.
+    /// Returns the region's layout.
     #[must_use]
     pub const fn layout(&self) -> &Layout {
         &self.shared.layout
     }
 
-    /// The names of the stored objects.
+    /// Returns the names of the stored objects.
     pub fn object_names(&self) -> impl Iterator<Item = &str> {
         self.catalogue.objects.keys().map(String::as_str)
     }
@@ -483,8 +493,9 @@ impl Recovered<()> {
         }
     }
 
-    /// The next epoch begins the segment that a claim would begin now, and whoever writes that segment later is of a later
-    /// epoch still. So one look there tells whether there was one, of which every superblock is lost.
+    /// Checks for a later epoch whose superblocks were all lost. One read suffices: that epoch
+    /// would have started in the segment that a claim would choose now, and only still later epochs
+    /// can have overwritten it.
     fn look_for_the_next_epoch(&self, storage: &impl Storage) -> Result<(), OpenError> {
         let Some(next) = self.next_start() else {
             return Ok(());
@@ -499,10 +510,10 @@ impl Recovered<()> {
 }
 
 impl<S: Storage> Recovered<S> {
-    /// A stored object; `None` when there is none of this name.
+    /// Reads a named object, or returns `None` if it does not exist.
     ///
     /// # Errors
-    /// When it is damaged or cannot be read.
+    /// Fails if the object is damaged or unreadable.
     pub fn object(&self, name: &str) -> Result<Option<Vec<u8>>, OpenError> {
         let object = self.catalogue.objects.get(name);
         let read = |object| {

@@ -33,7 +33,7 @@ struct Fixed {
 }
 
 impl<S: Storage> Recovered<S> {
-    /// What a claim needs to know about this log. It has no records, checkpoint or notes.
+    /// Encodes the state that a claim needs, without the records, checkpoint or notes.
     #[must_use]
     pub fn outline(&self) -> Vec<u8> {
         let fixed = Fixed {
@@ -55,8 +55,8 @@ impl<S: Storage> Recovered<S> {
         bytes
     }
 
-    /// The log on this storage, from its [outline](Self::outline) and without a read. `None` if
-    /// the bytes are not an outline of a log that fits the storage.
+    /// Restores a recovered log from its [outline](Self::outline), without reading `storage`.
+    /// Returns `None` unless the bytes are the outline of a log that fits the storage.
     ///
     /// As with [`crate::open`], a claim is valid only if earlier owners were fenced before the log
     /// was read.

@@ -1,4 +1,4 @@
-//! The frames of one segment, from home or from a shadow slot.
+//! Reads the frames of one segment, from the segment itself (their *home*) or from a shadow slot.
 
 use super::Frame;
 use super::window::{Memory, Place, Window};
@@ -10,22 +10,22 @@ use crate::segment::{HEAD_BYTES, Head, SHADOW_HEAD_BYTES, ShadowHead};
 use crate::storage::Storage;
 use crate::words::round_up;
 
-/// What the next frame of a segment must say.
+/// The header values that the next frame must have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Expected {
     pub(crate) epoch: Epoch,
     pub(crate) incarnation: u64,
     pub(crate) number: u32,
     pub(crate) lsn: Lsn,
-    /// The chain sum before it; nothing behind damage that the checkpoint covers.
+    /// The preceding chain sum, or `None` if unknown, as after damage that the checkpoint covers.
     pub(crate) previous: Option<u32>,
 }
 
-/// A frame that verified.
+/// A frame that passed verification.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Verified {
     pub(crate) header: Header,
-    /// Where it begins in the segment.
+    /// The frame's offset in the segment.
     pub(crate) at: u64,
     pub(crate) mended: bool,
     source: Source,
@@ -39,7 +39,7 @@ enum Source {
 
 const SOURCES: [Source; 3] = [Source::Home, Source::Shadow(0), Source::Shadow(1)];
 
-/// One segment of the ring, as one generation wrote it.
+/// A reader for one generation of one segment.
 pub(crate) struct SegmentReader<'a, S> {
     storage: &'a S,
     shared: Frame,
@@ -47,14 +47,14 @@ pub(crate) struct SegmentReader<'a, S> {
     index: u32,
     window: Window<'a>,
     shadows: [Option<(ShadowHead, Aligned)>; 2],
-    /// Bytes from home and a shadow slot, and which.
+    /// Bytes joined from the segment and a shadow slot, keyed by offset, length and slot.
     composed: (Option<(u64, u64, usize)>, Vec<u8>),
-    /// The last look for a later frame began at something of a frame.
+    /// Whether the last search for a later frame started at the remains of a frame.
     torn: bool,
 }
 
 impl<'a, S: Storage> SegmentReader<'a, S> {
-    /// `memory` is what the segment is read into.
+    /// Creates a reader that reads the segment into `memory`.
     pub(crate) fn new(
         storage: &'a S,
         shared: Frame,
@@ -77,18 +77,18 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
         reader
     }
 
-    /// Its records end here: more is read only when it is asked for.
+    /// Sets the expected end of the records. Data beyond it is read only on demand.
     pub(crate) fn up_to(mut self, end: u64) -> Self {
         self.window.expect(end);
         self
     }
 
-    /// The memory, for the next reader.
+    /// Returns the buffers for use by the next reader.
     pub(crate) fn into_memory(self) -> Memory<'a> {
         self.window.into_memory()
     }
 
-    /// The memory, while nothing of this segment is looked at.
+    /// Lends out the buffers. This segment must not be read until they are returned.
     pub(crate) fn lend_memory(&mut self) -> Memory<'a> {
         self.window.lend_memory()
     }
@@ -97,12 +97,12 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
         self.window.take_memory_back(memory);
     }
 
-    /// Blocks that could not be read; they look like zeros.
+    /// Returns the indexes of unreadable blocks, which read as zeros.
     pub(crate) fn unreadable(&self) -> impl Iterator<Item = u64> + '_ {
         self.window.unreadable.iter().copied()
     }
 
-    /// Where a place of the segment is in the region.
+    /// Converts a segment offset to a region offset.
     pub(crate) fn offset(&self, at: u64) -> u64 {
         self.shared.layout.segment(self.index) + at
     }
@@ -119,7 +119,7 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
         self.shared.guards.on(Guard::FlippedBit)
     }
 
-    /// Both slots, which stand one behind the other, in one read when that works.
+    /// Reads the two adjacent shadow slots together, or separately if that fails.
     fn read_shadows(&self) -> [Option<(ShadowHead, Aligned)>; 2] {
         let block = usize::try_from(self.block()).expect("at most 64 KiB");
         let offset = |slot| self.shared.layout.shadow(self.index, slot);
@@ -138,8 +138,8 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
         })
     }
 
-    /// The head of the segment, as this generation wrote it; its block may have been torn when it was written again,
-    /// and then a shadow slot holds it.
+    /// Returns this generation's segment head. If a rewrite tore its block, the head comes from a
+    /// shadow slot.
     pub(crate) fn head(&mut self) -> Option<Head> {
         let seed = self.shared.seed(self.generation, self.offset(0));
         let mend = self.may_mend();
@@ -149,12 +149,13 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
         })
     }
 
-    /// These bytes of the segment; `None` beyond its end.
+    /// Returns `count` bytes at `at`, or `None` if they extend past the segment.
     fn bytes(&mut self, at: u64, count: u64) -> Option<&mut [u8]> {
         self.window.bytes(self.storage, at, count)
     }
 
-    /// The next frame: at `at`, or in a shadow slot, or at the block after it when the block was closed.
+    /// Finds the next frame at `at`, in a shadow slot, or at the next block if the partial block
+    /// was closed.
     pub(crate) fn next_frame(&mut self, at: u64, expected: Expected) -> Option<Verified> {
         self.find_frame(at, expected, false).or_else(|| {
             self.may_mend()
@@ -216,15 +217,15 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
         })
     }
 
-    /// The body of a frame that verified.
+    /// Returns the body of a verified frame.
     pub(crate) fn body(&mut self, frame: &Verified) -> &[u8] {
         let bytes = u64::from(frame.header.body_bytes);
         self.part(frame.at + HEADER_BYTES as u64, bytes, frame.source)
             .expect("it verified")
     }
 
-    /// These bytes as they are at home, or with the block that a shadow slot holds in place of the one at home: a
-    /// frame that reaches into that block from the blocks before it has its end there.
+    /// Returns bytes from the segment, with a shadow slot's block substituted if `source` names
+    /// one. A frame may start in earlier blocks and end in the substituted block.
     fn part(&mut self, at: u64, count: u64, source: Source) -> Option<&mut [u8]> {
         let Source::Shadow(slot) = source else {
             return self.bytes(at, count);
@@ -245,8 +246,8 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
             .get_mut(..usize::try_from(count).ok()?)
     }
 
-    /// Bytes that begin at home, and end in a shadow slot's block if they reach it. What is composed stays until other
-    /// bytes are, and so does a bit that was mended in it.
+    /// Joins bytes that start in the segment and may end in a shadow slot's block. The result,
+    /// including any repaired bit, is cached until another range is requested.
     fn compose(&mut self, at: u64, count: u64, slot: usize, first: u64) -> Option<&mut [u8]> {
         if self.composed.0 != Some((at, count, slot)) {
             let home = count.min(first - at);
@@ -259,7 +260,8 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
         Some(&mut self.composed.1)
     }
 
-    /// The first frame header behind `at` that can only have been written after `expected` was flushed.
+    /// Finds the first frame header after `at` that can only have been written after `expected` was
+    /// flushed.
     pub(crate) fn later_frame(&mut self, at: u64, expected: Expected) -> Option<(u64, Header)> {
         let places = [at, round_up(at, self.block())];
         self.torn = places.into_iter().any(|place| {
@@ -294,8 +296,8 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
         shadow
     }
 
-    /// A frame of this owner, if it ever began this segment as this generation: the first one when that is whole, or
-    /// any later one near it. For a segment whose head is lost.
+    /// Looks for proof that this owner started this generation, for a segment whose head is lost.
+    /// Returns the first frame if it is intact, or else a later one nearby.
     pub(crate) fn any_frame(&mut self, epoch: Epoch, incarnation: u64) -> Option<Header> {
         let at = HEAD_BYTES as u64;
         let first = Expected {
@@ -351,7 +353,8 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
             && header.number > expected.number
     }
 
-    /// A block that cannot be read behind where the one write in flight can have been.
+    /// Returns the offset of an unreadable block that lies beyond the reach of one write starting
+    /// at `at`.
     pub(crate) fn unreadable_beyond(&self, at: u64) -> Option<u64> {
         let block = self.block();
         let reach = at + frame::frame_bytes(frame::MAX_BODY_BYTES) + 2 * block;
@@ -360,12 +363,13 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
             .find(|place| *place >= reach)
     }
 
-    /// Something of a frame is left where the last look for a later one began; a stale lap's is not told from it.
+    /// Returns whether the last search for a later frame started at the remains of a frame. These
+    /// may also be from an earlier lap.
     pub(crate) const fn looks_torn(&self) -> bool {
         self.torn
     }
 
-    /// A block that cannot be read, from here on.
+    /// Returns the offset of the first unreadable block at or after `at`.
     pub(crate) fn unreadable_from(&self, at: u64) -> Option<u64> {
         let block = self.block();
         self.unreadable()
@@ -374,7 +378,7 @@ impl<'a, S: Storage> SegmentReader<'a, S> {
     }
 }
 
-/// The second frame of a segment begins before this.
+/// Returns an upper bound for the offset of a segment's second frame.
 pub(crate) fn reach_of_first(block: u64) -> u64 {
     HEAD_BYTES as u64 + frame::frame_bytes(frame::MAX_BODY_BYTES) + 2 * block
 }

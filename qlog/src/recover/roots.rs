@@ -1,8 +1,9 @@
-//! Which of the superblock copies counts.
+//! Selects the superblock that is in effect.
 //!
-//! Sixteen places: four slots (epoch mod 4), two banks (written in turn), two copies (both ends of the region).
-//! The highest epoch counts, within it the highest number. Of two different ones of one epoch and number that counts
-//! which was used; if both were, two owners wrote at once, and no log is opened on a guess.
+//! There are sixteen places: four slots (epoch mod 4), two alternating banks, and two copies (one
+//! at each end of the region). The highest epoch wins, and within it the highest number. If two
+//! different superblocks tie, the one whose owner went on to write wins. If both did, two owners
+//! wrote at once, and opening fails rather than guess.
 
 use super::reader::{SegmentReader, reach_of_first};
 use super::window::Memory;
@@ -16,13 +17,13 @@ use crate::storage::Storage;
 use crate::superblock::{Parsed, Superblock};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What one place holds.
+/// The offset and contents of one superblock place.
 pub(crate) struct Place {
     pub(crate) offset: u64,
     pub(crate) found: Parsed,
 }
 
-/// The superblock that counts.
+/// Returns the superblock that is in effect.
 pub(crate) fn newest<S: Storage>(
     storage: &S,
     guards: Guards,
@@ -51,7 +52,8 @@ pub(crate) fn newest<S: Storage>(
     Err(OpenError::NoSuperblock { remains })
 }
 
-/// The region must be as long as it was; a longer one has its second copies elsewhere than was guessed.
+/// Checks that the region has not shrunk. If it has grown, rereads the second copies from their
+/// real offsets.
 fn check_region<S: Storage>(
     storage: &S,
     newest: Newest,
@@ -81,7 +83,7 @@ fn check_region<S: Storage>(
         places = read_of(storage, place, format.region_bytes, guards);
         chosen = choose(&places)?.unwrap_or(chosen);
     }
-    // A copy is missed when the other one of its pair is the newest, or when it holds remains or another log's.
+    // Report each copy that is damaged or belongs to another log.
     for place in &places {
         let foreign = matches!(&place.found, Parsed::Whole(it) if it.id != chosen.superblock.id);
         if foreign || place.found == Parsed::Remains {
@@ -93,7 +95,7 @@ fn check_region<S: Storage>(
     chosen.decide(storage, guards)
 }
 
-/// All places of the region, by its length.
+/// Reads all superblock places, locating them by the storage's length.
 pub(crate) fn read_places<S: Storage>(storage: &S, place: u64, guards: Guards) -> Vec<Place> {
     read_of(
         storage,
@@ -103,7 +105,7 @@ pub(crate) fn read_places<S: Storage>(storage: &S, place: u64, guards: Guards) -
     )
 }
 
-/// All places of a region of this length.
+/// Reads all superblock places of a region of `region` bytes.
 pub(crate) fn read_of<S: Storage>(
     storage: &S,
     place: u64,
@@ -135,7 +137,8 @@ pub(crate) fn read_of<S: Storage>(
     places
 }
 
-/// Where there is a superblock or the remains of one, whatever the sizes of the log that it belonged to; the newest last.
+/// Returns the offsets of all superblocks, even damaged ones, for any block size. The newest comes
+/// last.
 pub(crate) fn any<S: Storage>(storage: &S) -> Vec<u64> {
     let mut found = BTreeSet::new();
     let mut place = (SUPERBLOCK_BYTES as u64).max(u64::from(storage.block_bytes()));
@@ -153,16 +156,16 @@ pub(crate) fn any<S: Storage>(storage: &S) -> Vec<u64> {
     found.into_iter().map(|(_, offset)| offset).collect()
 }
 
-/// The highest in epoch and number, and another one that is as high.
+/// The superblock with the highest epoch and number, and any different one that ties with it.
 pub(crate) struct Newest {
     pub(crate) superblock: Superblock,
     pub(crate) other: Option<Superblock>,
 }
 
 impl Newest {
-    /// The one that counts. Two differ when a claim was cut short, and the next one did not see it, took the same epoch,
-    /// and was cut short as well, or when a claim arrived after its owner was deposed. At most one of them was ever
-    /// used; its owner has begun its segment.
+    /// Breaks a tie. Ties arise when two successive claims of one epoch were both interrupted and
+    /// the second did not see the first, or when a claim arrived after its owner was deposed. At
+    /// most one of them was used, as shown by its owner having started a segment.
     pub(crate) fn decide<S: Storage>(
         self,
         storage: &S,
@@ -183,14 +186,14 @@ impl Newest {
             (true, true) => Err(OpenError::TwoOwners { epoch }),
             (false, true) => Ok(other),
             (true, false) => Ok(one),
-            // Nothing came of either: any, but always the same.
+            // Neither claim was used, so any deterministic choice will do.
             (false, false) if one.incarnation < other.incarnation => Ok(other),
             (false, false) => Ok(one),
         }
     }
 }
 
-/// Has the owner that claimed with this superblock begun its first segment?
+/// Returns whether the owner that wrote this claim has started its first segment.
 fn was_used<S: Storage>(storage: &S, superblock: &Superblock, guards: Guards) -> bool {
     let shared = Frame::of(superblock, guards);
     let (epoch, incarnation) = (superblock.epoch, superblock.incarnation);
@@ -201,8 +204,9 @@ fn was_used<S: Storage>(storage: &S, superblock: &Superblock, guards: Guards) ->
         || reader.any_frame(epoch, incarnation).is_some()
 }
 
-/// Which log the places belong to. One of another log can only have been written by an owner of what was in the region
-/// before, and late, or to the wrong disk: it counts for nothing, however high its epoch. It is one copy, or two.
+/// Returns the id of the log with the most superblock copies. One or two copies of another log can
+/// come only from a late write by an owner of the region's previous log, or from a write to the
+/// wrong disk. They are ignored, however high their epoch.
 pub(crate) fn whose(places: &[Place]) -> Result<Option<LogId>, OpenError> {
     let mut copies = BTreeMap::<LogId, usize>::new();
     for place in places {
@@ -221,7 +225,7 @@ pub(crate) fn whose(places: &[Place]) -> Result<Option<LogId>, OpenError> {
     }
 }
 
-/// The one that counts, if there is any.
+/// Returns the newest superblock among `places`, if there is one.
 pub(crate) fn choose(places: &[Place]) -> Result<Option<Newest>, OpenError> {
     let id = whose(places)?;
     let mut newest: Option<Newest> = None;

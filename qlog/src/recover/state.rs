@@ -1,7 +1,8 @@
-//! Which checkpoint: the newest whose catalogue and chunks are whole.
+//! Selects the newest checkpoint whose catalogue and chunks are intact.
 //!
-//! The catalogue that the superblock names first, else the one before it; in it the newest checkpoint, else the one
-//! before that, whose records are kept for this. Last, when nothing was ever cut off the log, no checkpoint at all.
+//! The superblock's newest catalogue is tried first, then the previous one. Within a catalogue, the
+//! newest checkpoint is tried first, then the previous one, whose records are retained for this
+//! purpose. As a last resort, no checkpoint is used if the log still has all its records.
 
 use super::{Frame, Note};
 use crate::buffer::Aligned;
@@ -14,7 +15,7 @@ use crate::sum::{Seed, Sums, flipped_bit};
 use crate::superblock::{CatalogueRef, Superblock};
 use crate::words::{round_up, small};
 
-/// The most of an object that is read at once.
+/// Maximum size of one read of an object.
 const READ_BYTES: u32 = 1 << 20;
 
 /// A checkpoint: the last record it covers, and its bytes.
@@ -22,9 +23,9 @@ pub(crate) type State = (Lsn, Aligned);
 
 pub(crate) struct Loaded {
     pub(crate) catalogue: Catalogue,
-    /// It is the one that the superblock names first.
+    /// Whether `catalogue` is the superblock's newest.
     pub(crate) newest: bool,
-    /// The checkpoint that served.
+    /// The checkpoint that was loaded.
     pub(crate) state: Option<State>,
 }
 
@@ -50,7 +51,7 @@ pub(crate) fn load<S: Storage>(
     for (reference, is_newest) in [(Some(newest), true), (previous, false)] {
         let Some(reference) = reference else { continue };
         if !is_newest && reference.number < superblock.objects {
-            continue; // The log makes good for an older checkpoint, nothing for an older object.
+            continue; // Replay can update an old checkpoint, but not an old object.
         }
         match from_catalogue(storage, shared, reference, notes) {
             Ok((catalogue, state)) => {
@@ -105,8 +106,8 @@ fn from_catalogue<S: Storage>(
     Err(error)
 }
 
-/// For a rescue: the newest checkpoint that is whole, in whichever of the two catalogues, whatever became of the objects.
-/// The records that the log keeps go on from any of them.
+/// Returns the newest intact checkpoint from either catalogue, ignoring the objects, for salvage.
+/// The retained records continue from any of these checkpoints.
 pub(crate) fn newest_whole<S: Storage>(
     storage: &S,
     shared: &Frame,
@@ -124,7 +125,7 @@ pub(crate) fn newest_whole<S: Storage>(
     })
 }
 
-/// A catalogue, if its sums are those of the reference.
+/// Reads a catalogue and verifies it against the checksums in `reference`.
 pub(crate) fn read_catalogue<S: Storage>(
     storage: &S,
     shared: &Frame,
@@ -142,7 +143,7 @@ pub(crate) fn read_catalogue<S: Storage>(
     parsed.ok_or_else(|| damaged("the catalogue of checkpoints", offset, u64::from(bytes)))
 }
 
-/// The bytes of an object, if every chunk is whole.
+/// Reads an object and verifies every chunk.
 pub(crate) fn read_object<S: Storage>(
     storage: &S,
     shared: &Frame,
@@ -154,7 +155,7 @@ pub(crate) fn read_object<S: Storage>(
     let mut rest = &mut *all;
     let mut left = object.bytes;
     let at_once = (READ_BYTES / chunk_bytes).max(1) as usize;
-    // Chunks that stand side by side are read in one piece.
+    // Read adjacent chunks together.
     let rows = object
         .chunks
         .chunk_by(|one, next| one.index.checked_add(1) == Some(next.index));
@@ -179,7 +180,7 @@ pub(crate) fn read_object<S: Storage>(
     Ok(all)
 }
 
-/// Does it have these sums, or all but for one flipped bit, which is mended?
+/// Returns whether `content` matches the checksums, after repairing at most one flipped bit.
 fn is_or_mended(shared: &Frame, seed: Seed, content: &mut [u8], right: Sums) -> bool {
     if Sums::of(seed, content) == right {
         return true;
@@ -195,7 +196,7 @@ fn is_or_mended(shared: &Frame, seed: Seed, content: &mut [u8], right: Sums) -> 
     true
 }
 
-/// Memory for so many bytes, and for the rest of their last block.
+/// Allocates a buffer of `bytes`, rounded up to whole blocks.
 fn zeroed_blocks(shared: &Frame, bytes: u32) -> Aligned {
     let length = round_up(u64::from(bytes), shared.layout.block());
     Aligned::zeroed(usize::try_from(length).expect("at most 4 MiB"))

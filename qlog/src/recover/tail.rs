@@ -1,18 +1,18 @@
-//! Torn or corrupt: what it means that no frame verifies where the next one should be. `FORMAT.md`, "The end".
+//! Decides whether a missing frame is a torn write or corruption. See `FORMAT.md`, "The end".
 //!
-//! One write is in flight at a time, and the next is issued only after the flush of the one before. So whatever was
-//! written *later* than the missing frame proves that the missing frame had been flushed, and acknowledged.
+//! Only one write is in flight at a time, and the next is issued after the previous one has been
+//! flushed. Any *later* write therefore proves that the missing frame was flushed and acknowledged.
 //!
 //! | evidence | verdict |
 //! |---|---|
 //! | a frame with a higher number, in the segment or a shadow slot | corrupt |
-//! | a later segment of the epoch that does not go on from exactly here | corrupt |
-//! | one that does | the segment ends here |
-//! | the superblock's watermark is farther on, and no checkpoint covers the difference | corrupt |
-//! | a block that cannot be read, farther away than one write reaches | corrupt |
-//! | none of these | torn: it was never acknowledged |
+//! | a later segment of the epoch that does not continue from exactly here | corrupt |
+//! | a later segment that continues from exactly here | the segment ends here |
+//! | the superblock's watermark is higher, and no checkpoint covers the difference | corrupt |
+//! | an unreadable block beyond the reach of one write | corrupt |
+//! | none of these | torn: the frame was never acknowledged |
 //!
-//! What a checkpoint covers was acknowledged and is not missed.
+//! Records that a checkpoint covers were acknowledged, but are no longer needed.
 
 use super::cursor::Cursor;
 use super::reader::SegmentReader;
@@ -24,23 +24,23 @@ use crate::ids::Lsn;
 use crate::segment::Head;
 use crate::storage::Storage;
 
-/// What there is besides the missing frame.
+/// The evidence for classifying a missing frame.
 pub(crate) struct Evidence {
     pub(crate) later: Option<(u64, Header)>,
     pub(crate) next_segment: Option<Head>,
-    /// Here the owner closed the log.
+    /// Whether the owner closed the log at this position.
     pub(crate) is_closed: bool,
     /// The superblock's watermark.
     pub(crate) durable: Lsn,
-    /// What the checkpoint covers.
+    /// The last LSN that the checkpoint covers.
     pub(crate) covered: Lsn,
 }
 
-/// Where the frames of a segment end.
+/// The meaning of the end of a segment's frames.
 pub(crate) enum End {
-    /// Here the log ends.
+    /// The log ends here.
     Here,
-    /// The next segment goes on.
+    /// The log continues in the segment with this head.
     GoesOn(Head),
 }
 

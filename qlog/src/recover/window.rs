@@ -1,14 +1,15 @@
-//! A part of one segment in memory: read in pieces, one behind the other, with what is left of the piece before in
-//! front. Decides what is read, and when; never what it means.
+//! A sliding window over one segment. The segment is read in consecutive pieces, each preceded in
+//! memory by the remainder of the previous one. The window decides what to read and when, but does
+//! not interpret the data.
 //!
 //! ```text
-//!   memory   │ front: the end of the piece before │ piece          │
+//!   memory   │ front: end of the previous piece │ piece          │
 //!   segment  ────────────────────────────────────────────────────►
-//!                       └ what was asked for ┘ crosses into the next piece
+//!                                     └ requested range ┘ crosses into the next piece
 //! ```
 //!
-//! Invariant: bytes that were handed out stay as they are (a mended bit stays mended) until bytes beyond the window are
-//! asked for.
+//! Invariant: returned bytes, including any repaired bit, stay unchanged until bytes outside the
+//! window are requested.
 
 use super::ahead::{Ahead, BodySums};
 use crate::buffer::Aligned;
@@ -21,28 +22,28 @@ use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 
-/// Read at once; more when a frame is larger.
+/// Size of one read, unless a frame is larger.
 const PIECE_BYTES: u64 = 512 << 10;
 
-/// A segment of this size is read as a whole.
+/// Segments up to this size are read in one piece.
 const WHOLE_BYTES: u64 = 1 << 20;
 
-/// What a window is read into, and who reads ahead: it outlives the segment, since new memory for each would cost more
-/// than the reading of small ones.
+/// A window's buffer and read-ahead state. They are reused across segments, because allocating
+/// would cost more than reading a small segment.
 #[derive(Default)]
 pub(crate) struct Memory<'m> {
     bytes: Aligned,
     ahead: Option<Ahead<'m>>,
-    /// Of the bodies in the last piece.
+    /// The body checksums of the last piece.
     sums: BodySums,
 }
 
 impl<'m> Memory<'m> {
-    /// For segments as this one. `spare` is memory that somebody no longer needs.
+    /// Creates buffers for segments like `place`, reusing `spare` if there is no read-ahead.
     pub(super) fn new(place: Place, spare: Aligned, ahead: Option<Ahead<'m>>) -> Self {
         Self {
             bytes: if ahead.is_some() {
-                // What was read ahead is copied to it.
+                // Read-ahead data is copied into this buffer, so ordinary pages suffice.
                 Aligned::in_small_pages(place.front() + in_memory(place.piece_bytes()))
             } else {
                 spare
@@ -53,7 +54,7 @@ impl<'m> Memory<'m> {
     }
 }
 
-/// Where a segment is in the region, and its unit.
+/// A segment's offset in the region, its length and its block size.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
     pub(super) offset: u64,
@@ -70,8 +71,8 @@ impl Place {
         }
     }
 
-    /// Room in front of a piece for what is left of the one before: a frame, and the block that it begins in. A segment
-    /// of one piece needs none.
+    /// Returns the space reserved before a piece for the remainder of the previous one: one frame,
+    /// plus the block in which it starts. A single-piece segment needs none.
     fn front(self) -> usize {
         if self.piece_bytes() == self.len {
             return 0;
@@ -80,7 +81,7 @@ impl Place {
         in_memory(round_up(most, self.block.max(4096)))
     }
 
-    /// How much of it is read at once.
+    /// Returns the size of one read.
     const fn piece_bytes(self) -> u64 {
         if self.len <= WHOLE_BYTES {
             self.len
@@ -89,7 +90,7 @@ impl Place {
         }
     }
 
-    /// The pieces that it is read in up to this end.
+    /// Returns the region ranges in which the segment is read up to `end`.
     pub(super) fn pieces(self, end: u64) -> impl Iterator<Item = Range<u64>> {
         let end = round_up(end.min(self.len), self.block);
         (0..end)
@@ -101,13 +102,13 @@ impl Place {
 pub(super) struct Window<'m> {
     memory: Memory<'m>,
     place: Place,
-    /// As much as whoever reads expects to need.
+    /// The number of bytes that the reader expects to need.
     reach: u64,
-    /// What of the segment is in memory.
+    /// The range of the segment that is in memory.
     held: Range<u64>,
-    /// Where in memory that begins.
+    /// The buffer offset at which that range starts.
     from: usize,
-    /// Blocks that could not be read; they look like zeros.
+    /// The indexes of unreadable blocks, which read as zeros.
     pub(super) unreadable: BTreeSet<u64>,
 }
 
@@ -127,7 +128,7 @@ impl<'m> Window<'m> {
         self.memory
     }
 
-    /// The memory, for a while: what is asked for later is read again.
+    /// Lends out the buffers. Any data requested later is read again.
     pub(super) fn lend_memory(&mut self) -> Memory<'m> {
         self.held = 0..0;
         std::mem::take(&mut self.memory)
@@ -137,12 +138,12 @@ impl<'m> Window<'m> {
         self.memory = memory;
     }
 
-    /// More than this is read only when it is asked for.
+    /// Sets the expected end. Data beyond it is read only on demand.
     pub(super) fn expect(&mut self, reach: u64) {
         self.reach = round_up(reach, self.place.block).min(self.place.len);
     }
 
-    /// These bytes of the segment; `None` beyond its end.
+    /// Returns `count` bytes at `at`, or `None` if they extend past the segment.
     pub(super) fn bytes<S: Storage>(
         &mut self,
         storage: &S,
@@ -160,12 +161,12 @@ impl<'m> Window<'m> {
         Some(&mut self.memory.bytes[from..][..in_memory(count)])
     }
 
-    /// The CRC-32 of the body of the frame here, if that was worked out when it was read ahead.
+    /// Returns the body CRC-32 of the frame at `at`, if read-ahead has computed it.
     pub(super) fn sum_of_body(&self, at: u64) -> Option<u32> {
         self.memory.sums.of(self.place.offset + at)
     }
 
-    /// What is in memory from here on.
+    /// Returns the buffered bytes from `at` on.
     pub(super) fn held(&self, at: u64) -> &[u8] {
         if !self.held.contains(&at) {
             return &[];
@@ -174,7 +175,7 @@ impl<'m> Window<'m> {
         &self.memory.bytes[from..][..in_memory(self.held.end - at)]
     }
 
-    /// Reads a piece with what was asked for in it, behind what of that is in memory already.
+    /// Reads a piece that completes the range `at..end`, keeping the part that is already buffered.
     fn load<S: Storage>(&mut self, storage: &S, at: u64, end: u64) {
         let Place { len, block, .. } = self.place;
         let front = self.place.front();
@@ -204,7 +205,7 @@ impl<'m> Window<'m> {
         }
     }
 
-    /// Reads a piece behind what is kept of the one before.
+    /// Reads a piece into the buffer, after the retained part of the previous one.
     fn read<S: Storage>(
         &mut self,
         storage: &S,
@@ -232,7 +233,7 @@ impl<'m> Window<'m> {
         read
     }
 
-    /// A piece that cannot be read as a whole, block by block.
+    /// Reads a piece block by block, after reading it as a whole has failed.
     fn read_blocks<S: Storage>(&mut self, storage: &S, piece: u64, length: u64) {
         let Place { offset, block, .. } = self.place;
         let front = self.place.front();
@@ -246,7 +247,7 @@ impl<'m> Window<'m> {
     }
 }
 
-/// A length or a place inside a window.
+/// Converts a length or offset within a window to `usize`.
 fn in_memory(bytes: u64) -> usize {
     usize::try_from(bytes).expect("a segment has at most 1 GiB")
 }

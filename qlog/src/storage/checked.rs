@@ -11,15 +11,15 @@ use std::io::{self, ErrorKind};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-/// How often a read is repeated without progress. The storage limits the time of each attempt.
+/// Maximum number of retries without progress. The storage limits the duration of each attempt.
 const RETRIES_MAX: u32 = 8;
 const PAUSE: Duration = Duration::from_millis(25);
 
-/// Buffers of a storage start at multiples of this.
+/// The required alignment of storage buffers.
 const ALIGN: usize = 4096;
 
 const EIO: i32 = 5;
-/// What Linux reports for a medium error, a failed integrity check and a damaged file system:
+/// The Linux error codes for a medium error, a failed integrity check and a damaged file system:
 /// ENODATA, EBADMSG, EILSEQ and EUCLEAN.
 const MEDIUM_ERRORS: [i32; 4] = [61, 74, 84, 117];
 
@@ -41,7 +41,7 @@ impl Inconclusive {
 pub struct CheckedReads<'a> {
     /// A trait object, so that the code for reading a log is compiled once for all storages.
     storage: &'a dyn Storage,
-    /// An offset that has been read.
+    /// An offset that has been read successfully.
     readable: OnceLock<u64>,
     /// The first `EIO`. If no read succeeds at all, the device is taken to be offline.
     io_error: OnceLock<(u64, ErrorKind, Inconclusive)>,
@@ -68,10 +68,11 @@ impl<'a> CheckedReads<'a> {
         }
     }
 
-    /// Can the results of this pass be trusted?
+    /// Checks that the results of this pass can be trusted.
     ///
     /// # Errors
-    /// An [inconclusive](OpenError::is_inconclusive) error. Discard what was derived from the reads.
+    /// Returns an [inconclusive](OpenError::is_inconclusive) error. Discard everything derived from
+    /// the reads.
     pub fn check(&self) -> Result<(), OpenError> {
         let offline = self
             .io_error
@@ -145,7 +146,7 @@ fn is_transient(error: &io::Error) -> bool {
         ErrorKind::ConnectionReset,
         ErrorKind::ConnectionAborted,
     ];
-    // An inner pass has used up its retries already.
+    // An inconclusive error comes from an inner pass, which has already used up its retries.
     kinds.contains(&error.kind()) && Inconclusive::of(error).is_none()
 }
 
@@ -159,8 +160,8 @@ impl Storage for CheckedReads<'_> {
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        // A direct read refuses a part of a block, as at the end of a file that was cut off. That is a
-        // fact about the region, and no later attempt would do better.
+        // Direct I/O rejects partial blocks, as at the end of a truncated file. That is a property
+        // of the region, so retrying would not help.
         let block = u64::from(self.block_bytes());
         if !offset.is_multiple_of(block) || !(buffer.len() as u64).is_multiple_of(block) {
             return self.storage.read_at(offset, buffer);

@@ -1,18 +1,19 @@
-//! What keeps a second writer of this host off a block device.
+//! Locks a block device against a second writer on the same host.
 //!
-//! The lock of a device as a whole (flock) belongs to whoever changes its partition table or its signatures: udev has it while it
-//! looks, and passes a device over while another has it. A writer of a log lives long, so it locks the device's bytes instead, which
-//! nobody but such writers asks about.
+//! By convention, the whole-device `flock` is for programs that change the partition table or
+//! signatures. udev takes it while probing, and skips a device on which another process holds it. A
+//! log writer is long-lived, so it uses a byte-range lock instead, which only other log writers
+//! check.
 
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, fcntl};
 use std::fs::File;
 use std::io;
 
-/// Locks all bytes of it, until it is closed.
+/// Locks all bytes of `device` until it is closed.
 ///
 /// # Errors
-/// `WouldBlock` when another handle has them.
+/// Returns `WouldBlock` if another handle holds the lock.
 pub(super) fn lock_bytes(device: &File) -> io::Result<()> {
     set_lock(device, libc::F_WRLCK)
 }

@@ -1,10 +1,11 @@
-//! A region that is a file or a block device, past the page cache where the file system allows it.
+//! Storage in a file or block device, bypassing the page cache if the file system allows it.
 //!
-//! A write is durable after an fdatasync. O_DSYNC is not enough: where the device says that it has FUA, ext4 and XFS send the write
-//! with FUA and flush nothing, and Linux' own iSCSI target ignores FUA when the disk below it has none.
+//! Writes are made durable with fdatasync. O_DSYNC is not enough: if the device advertises FUA,
+//! ext4 and XFS send the write with FUA and do not flush, and the Linux iSCSI target ignores FUA if
+//! its backing disk lacks it.
 //!
-//! A handle for writing locks the file against another writer of this host. Between hosts nothing here helps: that is
-//! the reservation's task.
+//! A writable handle locks the file against other writers on this host. Excluding other hosts is
+//! the reservation's job.
 
 use super::Storage;
 use nix::fcntl::{Flock, FlockArg, OFlag, PosixFadviseAdvice, posix_fadvise};
@@ -18,16 +19,16 @@ use std::time::Duration;
 /// A way to make a write durable.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Method {
-    /// One write past the page cache, which the kernel makes durable (O_DIRECT, O_DSYNC). No longer used.
+    /// One direct write, which the kernel makes durable (O_DIRECT, O_DSYNC). No longer used.
     DirectSync,
-    /// A write past the page cache, then fdatasync.
+    /// A direct write, then fdatasync.
     DirectFlush,
     /// A write through the page cache, then fdatasync.
     Buffered,
 }
 
 impl Method {
-    /// In words.
+    /// Returns a human-readable name.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -41,9 +42,9 @@ impl Method {
 /// How writes are made durable.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Probed {
-    /// The way that is used.
+    /// The method in use.
     pub method: Method,
-    /// The ways that were measured, and how long each took: none, since there is no choice any more.
+    /// The measured duration of each method. Always empty, because there is no longer a choice.
     pub times: Vec<(Method, Duration)>,
 }
 
@@ -53,7 +54,7 @@ pub struct FileStorage {
     path: PathBuf,
     len: u64,
     block_bytes: u32,
-    /// Past the page cache if `is_direct`.
+    /// The open file, which bypasses the page cache if `is_direct` is set.
     file: Lock,
     is_direct: bool,
     probed: Probed,
@@ -63,7 +64,7 @@ pub struct FileStorage {
 enum Lock {
     Reader(File),
     Writer(Flock<File>),
-    /// A block device whose bytes are locked.
+    /// A block device with a byte-range lock.
     Device(File),
 }
 
@@ -76,10 +77,10 @@ impl Drop for Lock {
 }
 
 impl FileStorage {
-    /// Makes a file of this length, which must not be there, and opens it for writing.
+    /// Creates a new file of `len` bytes and opens it for writing.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Returns any I/O error, for example if the file already exists.
     pub fn create(path: &Path, len: u64) -> io::Result<Self> {
         OpenOptions::new()
             .write(true)
@@ -88,7 +89,7 @@ impl FileStorage {
             .open(path)?
             .set_len(len)?;
         let new = Self::open_for_writing(path)?;
-        // The name itself is durable too.
+        // Make the directory entry durable too.
         if let Some(parent) = path.parent() {
             let parent = if parent.as_os_str().is_empty() {
                 Path::new(".")
@@ -100,18 +101,18 @@ impl FileStorage {
         Ok(new)
     }
 
-    /// Opens for reading; disturbs nobody.
+    /// Opens the storage read-only, without disturbing a writer.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Returns any I/O error.
     pub fn open(path: &Path) -> io::Result<Self> {
         Self::open_as(path, false)
     }
 
-    /// Opens for reading and writing, and keeps other writers of this host out.
+    /// Opens the storage for reading and writing, and locks out other writers on this host.
     ///
     /// # Errors
-    /// The operating system's; `WouldBlock` when another process writes it.
+    /// Returns any I/O error, or `WouldBlock` if another process has it open for writing.
     pub fn open_for_writing(path: &Path) -> io::Result<Self> {
         Self::open_as(path, true)
     }
@@ -127,7 +128,7 @@ impl FileStorage {
         };
         let (file, is_direct) = match open(OFlag::O_DIRECT) {
             Ok(file) => (file, true),
-            // A file system without direct I/O says EINVAL.
+            // A file system without direct I/O returns EINVAL.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {
                 (open(OFlag::empty())?, false)
             }
@@ -161,22 +162,22 @@ impl FileStorage {
         })
     }
 
-    /// Where it is.
+    /// Returns the path of the file or device.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// How writes are made durable.
+    /// Returns how writes are made durable.
     #[must_use]
     pub const fn probed(&self) -> Option<&Probed> {
         Some(&self.probed)
     }
 
-    /// Changes nothing: an fdatasync follows every durable write.
+    /// Has no effect, because every durable write is followed by fdatasync.
     ///
     /// # Errors
-    /// The file system does not know direct I/O, and this way needs it.
+    /// Fails if `method` needs direct I/O and the file system does not support it.
     pub fn force_method(&self, method: Method) -> io::Result<()> {
         if method != Method::Buffered && !self.is_direct {
             return Err(io::ErrorKind::Unsupported.into());
@@ -192,7 +193,8 @@ impl FileStorage {
     }
 }
 
-/// A short write is not continued: what of it reached the medium nobody knows.
+/// Turns a short write into an error. It is not resumed, because it is unknown how much reached the
+/// medium.
 fn whole(written: usize, bytes: &[u8]) -> io::Result<()> {
     if written == bytes.len() {
         return Ok(());
@@ -203,8 +205,8 @@ fn whole(written: usize, bytes: &[u8]) -> io::Result<()> {
     ))
 }
 
-/// Length and block size: what the device says, never below 4096, since a device behind a virtual machine or a SAN
-/// says 512 and tears 4096.
+/// Returns the length and block size. The block size is at least 4096, because a device behind a
+/// virtual machine or a SAN may report 512 and still tear 4096 bytes.
 fn measures(mut file: &File) -> io::Result<(u64, u32)> {
     let metadata = file.metadata()?;
     let kind = SFlag::from_bits_truncate(metadata.mode() & SFlag::S_IFMT.bits());
@@ -232,12 +234,13 @@ mod block_device {
     nix::ioctl_read_bad!(logical, libc::BLKSSZGET, libc::c_int);
     nix::ioctl_read_bad!(physical, libc::BLKPBSZGET, libc::c_uint);
 
-    /// The larger of the logical and the physical block size.
+    /// Returns the larger of the logical and physical block sizes.
     pub(super) fn block_bytes(file: &File) -> io::Result<u32> {
         let (mut small, mut large) = (0, 0);
-        // SAFETY: BLKSSZGET writes one int to the address, which is that of an int.
+        // SAFETY: BLKSSZGET writes one `int`, and the pointer refers to an `int`.
         unsafe { logical(file.as_raw_fd(), &raw mut small) }?;
-        // SAFETY: BLKPBSZGET writes one unsigned int to the address, which is that of one.
+        // SAFETY: BLKPBSZGET writes one `unsigned int`, and the pointer refers to an
+        // `unsigned int`.
         unsafe { physical(file.as_raw_fd(), &raw mut large) }?;
         Ok(large.max(u32::try_from(small).unwrap_or(4096)))
     }
@@ -254,7 +257,7 @@ impl Storage for FileStorage {
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         if !self.is_direct {
-            // Another node may have written since: what the cache has is not what the medium has.
+            // Drop cached pages, which are stale if another node has written since.
             let range = (i64::try_from(offset), i64::try_from(buffer.len()));
             if let (Ok(offset), Ok(length)) = range {
                 let advice = PosixFadviseAdvice::POSIX_FADV_DONTNEED;

@@ -1,4 +1,4 @@
-//! A region mapped into memory, for looking at it. Never written through.
+//! A region mapped read-only into memory, for inspection.
 
 use super::Storage;
 use memmap2::Mmap;
@@ -9,9 +9,9 @@ use std::path::Path;
 
 /// A file or a device, mapped read-only.
 ///
-/// What another process writes meanwhile may be seen or not; a file that is made shorter meanwhile, or a block that
-/// cannot be read, ends this process with SIGBUS. So it is for inspection of what was seen to be readable, and the log
-/// itself never reads through it.
+/// Concurrent writes by other processes may or may not be visible. Concurrent truncation or an
+/// unreadable block kills this process with SIGBUS. Use this type only to inspect data that is
+/// known to be readable. The log itself never reads through it.
 #[derive(Debug)]
 pub struct Mapped {
     map: Mmap,
@@ -21,15 +21,15 @@ impl Mapped {
     /// Maps a file or a device.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Returns any I/O error.
     pub fn open(path: &Path) -> io::Result<Self> {
         let file = File::open(path)?;
-        // Another node may have written since: what the page cache has is not what the medium has.
+        // Drop cached pages, which are stale if another node has written since.
         posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)?;
         Ok(Self { map: map(&file)? })
     }
 
-    /// All bytes.
+    /// Returns the mapped bytes.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.map
@@ -41,8 +41,8 @@ impl Mapped {
     reason = "a mapping is the one way to look at a large image without reading it whole"
 )]
 fn map(file: &File) -> io::Result<Mmap> {
-    // SAFETY: the mapping is read-only and private to this value; the type's document says what a change of the file
-    // by others means.
+    // SAFETY: the mapping is read-only and private to this value. The type's documentation
+    // describes the effect of concurrent changes to the file.
     unsafe { Mmap::map(file) }
 }
 

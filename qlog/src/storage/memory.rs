@@ -1,10 +1,10 @@
-//! A region in memory, with what was written and what was flushed kept apart.
+//! In-memory storage that tracks written and flushed data separately.
 
 use super::Storage;
 use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// A region in memory. What was not flushed is gone after [`Self::power_cut`].
+/// A region in memory. Unflushed writes are lost in a [`Self::power_cut`].
 #[derive(Debug)]
 pub struct MemoryStorage {
     block_bytes: u32,
@@ -19,13 +19,13 @@ struct Images {
 }
 
 impl MemoryStorage {
-    /// A region of zeros.
+    /// Creates a zero-filled region.
     #[must_use]
     pub fn new(len: usize, block_bytes: u32) -> Self {
         Self::from_image(vec![0; len], block_bytes)
     }
 
-    /// A region that holds these bytes.
+    /// Creates a region with the given contents.
     #[must_use]
     pub fn from_image(image: Vec<u8>, block_bytes: u32) -> Self {
         let images = Images {
@@ -39,26 +39,27 @@ impl MemoryStorage {
         }
     }
 
-    /// What a reader sees now.
+    /// Returns the current contents, including unflushed writes.
     #[must_use]
     pub fn image(&self) -> Vec<u8> {
         self.lock().live.clone()
     }
 
-    /// The region after a power cut that lost everything that was not flushed.
+    /// Returns a copy of the region after a power cut that lost all unflushed writes.
     #[must_use]
     pub fn power_cut(&self) -> Self {
         Self::from_image(self.lock().durable.clone(), self.block_bytes)
     }
 
-    /// Changes bytes behind the log's back: damage, or another writer.
+    /// Modifies the contents directly, to simulate damage or another writer.
     pub fn alter(&self, change: impl FnOnce(&mut [u8])) {
         let mut images = self.lock();
         change(&mut images.live);
         images.durable = images.live.clone();
     }
 
-    /// No code panics while it holds this lock but `alter`, whose panic is its test's.
+    /// Locks the images, ignoring poisoning. Only `alter` can panic under this lock, and that
+    /// already fails its test.
     fn lock(&self) -> MutexGuard<'_, Images> {
         self.images.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,8 +1,8 @@
-//! Where a region is: the seam between the log and the world.
+//! The storage abstraction, through which the log does all its I/O.
 //!
-//! A storage is read and written in whole blocks at multiples of the block size. A write that has returned may
-//! still be lost in a crash until a flush that began after it has returned; at a crash each sector of an
-//! unflushed write is whole, absent, garbage or unreadable, in any combination.
+//! Storage is read and written in whole, aligned blocks. A completed write can still be lost in a
+//! crash until a later flush has returned. After a crash, each sector of an unflushed write may
+//! independently be intact, absent, garbage or unreadable.
 
 mod checked;
 #[cfg(feature = "file")]
@@ -26,47 +26,48 @@ use std::sync::Arc;
 
 /// A region of fixed length. All methods may be called from several threads at once.
 pub trait Storage: Send + Sync {
-    /// Its length in bytes.
+    /// Returns the length of the region in bytes.
     fn region_bytes(&self) -> u64;
 
-    /// The unit of reads and writes: offsets, lengths are multiples of it, and buffers start at multiples of
-    /// 4096 in memory (or of this, when it is smaller). A power of two.
+    /// Returns the unit of reads and writes, a power of two. Offsets and lengths are multiples of
+    /// it. Buffers are aligned to 4096 bytes, or to the block size if that is smaller.
     fn block_bytes(&self) -> u32;
 
-    /// Reads from the medium, not from a cache that another node's writes pass by.
+    /// Reads from the medium, never from a cache that could miss another node's writes.
     ///
     /// # Errors
-    /// The operating system's, or a short read. An error of the storage's own with the kind
-    /// `InvalidData`, `UnexpectedEof` or `Other` states that the blocks are damaged. Use another
-    /// kind, such as `TimedOut`, for a failure that says nothing about them: see [`CheckedReads`].
+    /// Returns an OS error, or an error for a short read. A custom error of kind `InvalidData`,
+    /// `UnexpectedEof` or `Other` states that the blocks are damaged. Use another kind, such as
+    /// `TimedOut`, for a failure that says nothing about them. See [`CheckedReads`].
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
 
-    /// Writes. A short write is an error.
+    /// Writes `bytes` at `offset`. A short write is an error.
     ///
     /// # Errors
-    /// Whatever part of it reached the medium is unknown then.
+    /// After an error, it is unknown how much of the data reached the medium.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
-    /// Everything that was written before is on the medium when this returns.
+    /// Makes all earlier writes durable.
     ///
     /// # Errors
-    /// What was written since the last flush may be on the medium or not, for good.
+    /// After an error, it stays unknown whether the writes since the last flush reached the medium.
     fn flush(&self) -> io::Result<()>;
 
-    /// [`Self::write_at`], then [`Self::flush`] at least of these bytes; in one call where that is cheaper.
+    /// Performs [`Self::write_at`] and then a [`Self::flush`] of at least these bytes, as one
+    /// operation if that is cheaper.
     ///
     /// # Errors
-    /// As those.
+    /// Returns any error from the write or the flush.
     fn write_durable(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.write_at(offset, bytes)?;
         self.flush()
     }
 
-    /// Writes these, each at its offset; all of them are on the medium when this returns. In any order, and with as few
-    /// commands as can be.
+    /// Writes each buffer at its offset and makes them all durable, in any order and with as few
+    /// commands as possible.
     ///
     /// # Errors
-    /// As [`Self::write_durable`].
+    /// See [`Self::write_durable`].
     fn write_all_durable(&self, writes: &[(u64, &[u8])]) -> io::Result<()> {
         for (offset, bytes) in writes {
             self.write_at(*offset, bytes)?;
@@ -74,24 +75,25 @@ pub trait Storage: Send + Sync {
         self.flush()
     }
 
-    /// Keeps these bytes, each with its offset, in place of what was kept before: whoever waits for a disk reads ahead, and
-    /// its storage may be another one when the disk is won. Most storages keep nothing.
+    /// Caches these buffers by offset, replacing the previous cache. A node reads ahead while it
+    /// waits for a disk, and may use a different storage value once it has won. Most
+    /// implementations cache nothing.
     fn remember(&self, read: Vec<(u64, Vec<u8>)>) {
         drop(read);
     }
 
-    /// Fills the buffer with what was remembered of this place; false when nothing was. The medium may have changed since,
-    /// so this is for what a sum verifies.
+    /// Fills `buffer` from the cache, or returns `false` on a miss. The medium may have changed
+    /// since, so use this only for data that a checksum verifies.
     fn recall(&self, offset: u64, buffer: &mut [u8]) -> bool {
         let _nothing = (offset, buffer);
         false
     }
 
-    /// A writer is about to begin: find out, if there is a choice, how [`Self::write_durable`] is best done.
-    /// The block at `scratch` holds nothing.
+    /// Called before writing starts, so that the storage can choose the best method for
+    /// [`Self::write_durable`]. The block at `scratch` is free for trial writes.
     ///
     /// # Errors
-    /// No way to write works.
+    /// Fails if no write method works.
     fn tune(&self, scratch: u64) -> io::Result<()> {
         let _no_choice = scratch;
         Ok(())

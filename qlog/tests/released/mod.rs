@@ -1,7 +1,8 @@
-//! Logs as the first release left them (rings of 4 segments, frames that begin an epoch) open, say what they held, and go on.
+//! Logs written by the first release (four-segment rings, epoch start frames) must still open,
+//! replay and accept writes.
 //!
-//! Each `.hex` file is a region of 512 KiB: a line is an offset and the bytes from there on, and all that is left out is
-//! zeros. They were written once by that release, so they are never written anew.
+//! Each `.hex` file is a 512 KiB region. A line has an offset and the bytes at that offset, and
+//! everything else is zero. That release wrote the files, so they must never be regenerated.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 use qlog::inspect::inspect;
@@ -11,14 +12,14 @@ use std::sync::Arc;
 
 const REGION: usize = 512 << 10;
 
-/// The owner was killed. A checkpoint of the first 5 records, an object, records up to 25.
+/// A log whose owner was killed. It has a checkpoint at LSN 5, an object, and records up to 25.
 const KILLED: &str = include_str!("killed.hex");
-/// An owner was killed after 4 records; the next one wrote 3 more, and handed over.
+/// A log whose first owner was killed after 4 records. The next wrote 3 more and parked.
 const PARKED: &str = include_str!("parked.hex");
-/// Appended to until it was full, without a checkpoint.
+/// A log that was filled without a checkpoint.
 const FULL: &str = include_str!("full.hex");
 
-/// What each record of these logs says.
+/// Returns the expected contents of record `lsn`.
 fn record(lsn: u64) -> Vec<u8> {
     let times = 1 + usize::try_from(lsn % 40).unwrap();
     format!("record {lsn} ").repeat(times).into_bytes()
@@ -50,7 +51,7 @@ impl Replay for Seen {
     }
 
     fn record(&mut self, entry: Entry<'_>) {
-        // Those of the full log are longer by zeros.
+        // The records of the full log are padded with zeros.
         let text = entry.bytes.split(|byte| *byte == 0).next().unwrap();
         assert_eq!((entry.lsn.0, text), (self.next, &*record(self.next)));
         self.next += 1;
@@ -91,7 +92,7 @@ fn a_log_of_an_owner_that_was_killed_goes_on() {
     assert_eq!((seen.next, found.epoch()), (26, Epoch(1)));
     assert_eq!(found.object("plan").unwrap().unwrap(), b"an object");
     let log = claim(found);
-    // Such a small ring has room for the next owner's records only behind a checkpoint.
+    // In such a small ring, the next owner needs a checkpoint before it can append.
     log.checkpoint(Lsn(25), b"another state").unwrap();
     for _ in 0..3 {
         append(&log).unwrap();

@@ -1,15 +1,19 @@
-//! Worlds from seeds: fixed ones, those of `QCTL_TESTS_SEED`, and a million crashes by command.
+//! Crash simulations from fixed seeds and from `QCTL_TESTS_SEED`. A run of a million crashes is
+//! available on demand:
 //!
 //! `cargo test --release -p qlog --test qlog -- --ignored --nocapture a_million_crashes`
 //!
-//! `QLOG_SEED=n cargo test --release -p qlog --test qlog -- one_seed` repeats one world.
+//! To repeat one world:
+//!
+//! `QLOG_SEED=n cargo test --release -p qlog --test qlog -- --ignored one_seed`
 
 use super::disk::{Fate, Phase};
 use super::world::{self, DISHONEST, Setting, Tally};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-/// Worlds from these seeds on until `enough`; the first violation ends it, with its seed.
+/// Runs worlds with consecutive seeds from `first` until `enough` holds. The first violation fails
+/// the test and reports its seed.
 fn worlds(first: u64, setting: Setting, enough: impl Fn(&Tally, Duration) -> bool + Sync) -> Tally {
     let next = Mutex::new((first, Tally::default(), None::<String>));
     let begun = Instant::now();
@@ -46,7 +50,7 @@ fn worlds(first: u64, setting: Setting, enough: impl Fn(&Tally, Duration) -> boo
     tally
 }
 
-/// The first seed of a second range of worlds. `.ci/long` replaces it with a fresh one.
+/// Returns the first seed of a second range of worlds. `.ci/long` replaces it with a fresh one.
 fn second_seed() -> u64 {
     test_support::seed_or(1 << 40)
 }
@@ -164,13 +168,15 @@ fn no_crash_loses_what_was_acknowledged() {
     }
 }
 
-/// Fresh seeds that once showed a loss, by what was mended.
+/// Regression seeds, each with the bug that it exposed.
 #[test]
 fn seeds_that_once_lost() {
-    // A segment that was begun again, with its head in a shadow slot only, was taken for one that had been read whole.
+    // A reused segment whose head was only in a shadow slot was mistaken for one that had been
+    // fully read.
     let (_, result) = world::run(1_882_931_205_243_038, Setting::HONEST);
     assert_eq!(result, Ok(()));
-    // A segment that was begun before two checkpoints had freed the one before it was not looked for.
+    // Recovery did not search for a segment that had been started before two checkpoints freed its
+    // predecessor.
     let (_, result) = world::run(1_885_256_068_104_256, setting_of("real"));
     assert_eq!(result, Ok(()));
 }
@@ -185,7 +191,7 @@ fn a_disk_that_does_wrong_is_noticed_or_served_around() {
     }
 }
 
-/// The oracle is alive: with a flush that lies the same worlds lose what was acknowledged.
+/// Checks that the oracle works: with a flush that lies, the same worlds lose acknowledged records.
 #[test]
 fn a_flush_that_lies_is_seen_to_lose() {
     let mut lost = 0;

@@ -1,34 +1,39 @@
-//! A disk that fails as disks do, and the processes that talk to it through ports.
+//! A simulated disk with realistic faults, which processes access through ports.
 //!
 //! # The fault model
 //!
-//! What a write does until it is flushed:
-//! * a reader sees it at once (the *live* image); a power cut keeps of it what it likes (the *durable* image and the
-//!   *pending* writes). Of each sector that unflushed writes touched, the durable content or any of the versions
-//!   that were written is found, in any combination over sectors (so in any order), or, in some cuts, garbage, a
-//!   mixture of old and new bytes, or a sector that cannot be read until it is written again;
-//! * a sector (64 bytes, or 512) is the unit of this; a block (256, or 4096) is what the log writes.
+//! Until a write is flushed:
+//! * Readers see it at once in the *live* image. A power cut leaves the *durable* image plus an
+//!   arbitrary part of the *pending* writes. Each affected sector independently holds its durable
+//!   content or any written version, so writes may appear in any order. In some cuts a sector
+//!   instead holds garbage or a mixture of old and new bytes, or is unreadable until it is
+//!   rewritten.
+//! * The unit of these effects is a sector (64 or 512 bytes), while the log writes blocks (256 or
+//!   4096 bytes).
 //!
-//! What may happen to a process at any of its I/Os (a [`Fate`], drawn per I/O):
-//! * [`Fate::Cut`]: the power goes; a write under way is one more unflushed write;
-//! * [`Fate::Kill`]: the process is gone, the disk is not: the next reader sees what is live, flushed or not, and a
-//!   later power cut may still take it;
-//! * [`Fate::Fence`]: the disk refuses this process from here on (a reservation), and the write under way lands
-//!   late: after any number of the successor's I/Os, or never; but not after a second claim;
-//! * [`Fate::WriteError`]: EIO once, any sectors of the write may have been written; the next I/O is well;
-//! * [`Fate::FlushError`]: fsyncgate: what was not flushed is dropped or kept sector by sector, for good, and the
-//!   next flush says that all is well;
-//! * [`Fate::NoSpace`]: ENOSPC, nothing is written;
-//! * [`Fate::Lost`]: a write that is told as done and never happened;
-//! * [`Fate::Misdirected`]: a write that happened at another block;
-//! * [`Fate::StaleRead`]: a read that brings what was there some time ago;
-//! * [`Fate::ReadError`]: a read that fails once.
+//! A process may suffer a fault (a [`Fate`], drawn per I/O) at any I/O:
+//! * [`Fate::Cut`]: the power fails, and a write in flight becomes one more unflushed write.
+//! * [`Fate::Kill`]: the process dies but the disk keeps running. The next reader sees the live
+//!   image, whose unflushed part a later power cut may still lose.
+//! * [`Fate::Fence`]: the disk refuses this process from now on, as under a reservation. The write
+//!   in flight lands after any number of the successor's I/Os, or never, but not after a second
+//!   claim.
+//! * [`Fate::WriteError`]: one write fails with EIO, with any of its sectors written. The next I/O
+//!   succeeds.
+//! * [`Fate::FlushError`]: as in fsyncgate, each unflushed sector is permanently dropped or kept,
+//!   and the next flush reports success.
+//! * [`Fate::NoSpace`]: the write fails with ENOSPC and has no effect.
+//! * [`Fate::Lost`]: a write is acknowledged but never happens.
+//! * [`Fate::Misdirected`]: a write lands on another block.
+//! * [`Fate::StaleRead`]: a read returns old data.
+//! * [`Fate::ReadError`]: one read fails.
 //!
-//! And to a disk: a *lying flush* (told as done, nothing is), *FUA* (a durable write flushes itself and nothing
-//! else), flipped bits, zeroed and garbled sectors.
+//! The disk itself may have a *lying flush* (acknowledged without effect), *FUA* (a durable write
+//! flushes only itself), flipped bits, and zeroed or garbled sectors.
 //!
-//! What never happens, because nothing could stand it: a fault outside a write in flight that hits every copy of
-//! something at once, and two faults from this list in one life.
+//! Two cases are excluded because no design could survive them: a fault outside a write in flight
+//! that hits every copy of a structure at once, and two faults from this list in one incarnation of
+//! a process.
 
 use super::rng::Rng;
 use qlog::Storage;
@@ -37,7 +42,7 @@ use std::io;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// What befalls a process at one of its I/Os.
+/// A fault injected at one of a process's I/Os.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Fate {
     Cut,
@@ -52,7 +57,7 @@ pub(crate) enum Fate {
     ReadError,
 }
 
-/// What the process was doing, for the histogram of the cuts.
+/// The process's current activity, for the histogram of power cuts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(crate) enum Phase {
     #[default]
@@ -63,21 +68,22 @@ pub(crate) enum Phase {
     Close,
 }
 
-/// One write that is not flushed.
+/// An unflushed write.
 #[derive(Clone, Debug)]
 pub(crate) struct Written {
     pub(crate) offset: usize,
     pub(crate) bytes: Vec<u8>,
 }
 
-/// The disk.
+/// The simulated disk.
 pub(crate) struct Disk {
     sector: usize,
     block: u32,
     core: Mutex<Core>,
     /// Ports below this number are refused.
     fence: AtomicU32,
-    /// Runs once, at an I/O, outside of all locks: what another thread of the process does meanwhile.
+    /// A callback that runs once at a given I/O, outside all locks, to simulate a concurrent
+    /// thread.
     hook: Mutex<Option<(u64, Hook)>>,
 }
 
@@ -88,41 +94,41 @@ pub(crate) struct Core {
     pub(crate) durable: Vec<u8>,
     pending: Vec<Written>,
     unreadable: BTreeSet<usize>,
-    /// What was live some time ago.
+    /// An earlier live image, used for stale reads.
     old: Vec<u8>,
-    /// I/Os until it lands, and which owner sent it.
+    /// Delayed writes, each with the number of I/Os until it lands and the owner that sent it.
     late: Vec<(usize, u32, Written)>,
     rng: Rng,
-    /// Writes and flushes of the present life.
+    /// The number of writes and flushes by the current process.
     ios: u64,
-    /// And its reads.
+    /// The number of reads by the current process.
     reads: u64,
     fate: Option<(u64, Fate)>,
-    /// A cut waits until a frame is under way.
+    /// Whether a power cut is delayed until a frame is in flight.
     pub(crate) aimed: bool,
-    /// The fate has struck.
+    /// Whether the scheduled fault has occurred.
     pub(crate) struck: bool,
     off: bool,
     pub(crate) lying: bool,
     pub(crate) fua: bool,
     pub(crate) phase: Phase,
-    /// Segments and shadow slots, to know a frame's write.
+    /// The byte range of segments and shadow slots, used to recognize frame writes.
     pub(crate) frames: std::ops::Range<usize>,
-    /// The chunks of objects.
+    /// The byte range of the object chunks.
     pub(crate) chunks: std::ops::Range<usize>,
-    /// A late write has hit one.
+    /// Whether a late write has hit a chunk.
     pub(crate) late_chunk: bool,
-    /// Where the cuts were: phase, and whether a frame was under way.
+    /// The number of power cuts, by phase and by whether a frame was in flight.
     pub(crate) cuts: BTreeMap<(Phase, bool), u64>,
-    /// A frame is being written: whoever commits from a hook would wait for it in vain.
+    /// Whether a frame is being written, in which case a commit from a hook would deadlock.
     framing: bool,
-    /// The write that the fate took was a frame's.
+    /// Whether the fault hit a frame.
     pub(crate) struck_frame: bool,
-    /// It was longer than a block.
+    /// Whether the faulted write was longer than one block.
     pub(crate) struck_many: bool,
 }
 
-/// How a process reaches the disk.
+/// One process's connection to the disk.
 #[derive(Clone)]
 pub(crate) struct Port {
     disk: Arc<Disk>,
@@ -179,7 +185,7 @@ impl Disk {
         self.core.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A new process, and what befalls it at which of its I/Os.
+    /// Connects a new process, with an optional fault scheduled at one of its I/Os.
     pub(crate) fn port(self: &Arc<Self>, number: u32, fate: Option<(u64, Fate)>) -> Port {
         let mut core = self.lock();
         core.ios = 0;
@@ -196,7 +202,7 @@ impl Disk {
         }
     }
 
-    /// At the present life's I/O after `more` others, run this first.
+    /// Schedules `hook` to run just before the I/O that follows `more` further I/Os.
     pub(crate) fn hook(&self, more: u64, hook: Hook) {
         let at = self.lock().ios + more;
         *self.hook.lock().unwrap_or_else(PoisonError::into_inner) = Some((at, hook));
@@ -210,13 +216,13 @@ impl Disk {
         self.lock().phase = phase;
     }
 
-    /// A new owner has claimed: what those before the last sent never arrives.
+    /// Records a new claim, and drops the late writes of all owners before the previous one.
     pub(crate) fn claimed(&self, by: u32, before: u32) {
         let keep = |owner: u32| owner >= before && owner < by;
         self.lock().late.retain(|(_, owner, _)| keep(*owner));
     }
 
-    /// The power comes back: what was not flushed is what chance made of it.
+    /// Restores power, and resolves the unflushed writes at random.
     pub(crate) fn power_on(&self) {
         let mut core = self.lock();
         core.settle(self.sector);
@@ -224,13 +230,13 @@ impl Disk {
         core.late.clear();
     }
 
-    /// What was live is what a stale read will bring.
+    /// Saves the live image for later stale reads.
     pub(crate) fn remember(&self) {
         let mut core = self.lock();
         core.old = core.live.clone();
     }
 
-    /// Damage behind everybody's back.
+    /// Modifies the medium directly, to simulate damage.
     pub(crate) fn alter(&self, change: impl FnOnce(&mut [u8])) {
         let mut core = self.lock();
         change(&mut core.live);
@@ -249,7 +255,7 @@ impl Disk {
 }
 
 impl Core {
-    /// A write becomes visible, and may be lost.
+    /// Makes a write visible, but not yet durable.
     fn apply(&mut self, offset: usize, bytes: &[u8], sector: usize) {
         self.live[offset..][..bytes.len()].copy_from_slice(bytes);
         for index in offset / sector..(offset + bytes.len()).div_ceil(sector) {
@@ -270,7 +276,7 @@ impl Core {
         }
     }
 
-    /// Each sector that was not flushed gets one of its versions, or worse.
+    /// Resolves each unflushed sector to one of its versions, or damages it.
     fn settle(&mut self, sector: usize) {
         let mut versions: BTreeMap<usize, Vec<(usize, usize)>> = BTreeMap::new();
         for (number, written) in self.pending.iter().enumerate() {
@@ -287,7 +293,7 @@ impl Core {
             let chosen = match style {
                 0 => 0,
                 1 => versions.len(),
-                // Whole writes up to one of them, in order.
+                // Keep a prefix of the writes, each complete.
                 2 => versions.iter().filter(|(n, _)| *n < in_order).count(),
                 _ => self.rng.below(versions.len() + 1),
             };
@@ -309,7 +315,7 @@ impl Core {
         self.live.copy_from_slice(&self.durable);
     }
 
-    /// Earlier versions of these bytes cannot come back.
+    /// Drops the pending writes in this range, so that earlier versions cannot reappear.
     fn supersede(&mut self, by: std::ops::Range<usize>, sector: usize) {
         let left = std::mem::take(&mut self.pending)
             .into_iter()
@@ -349,7 +355,7 @@ impl Core {
         !self.pending.is_empty()
     }
 
-    /// Writes and flushes of the present life.
+    /// Returns the number of writes and flushes by the current process.
     pub(crate) fn ios(&self) -> u64 {
         self.ios
     }
@@ -366,7 +372,7 @@ impl Core {
         self.pending.iter().any(|write| self.is_frame(write.offset))
     }
 
-    /// The power is gone at this I/O.
+    /// Cuts the power at this I/O.
     fn cut(&mut self) {
         self.off = true;
         let frame = self.frame_under_way();
@@ -374,8 +380,9 @@ impl Core {
         *self.cuts.entry((phase, frame)).or_default() += 1;
     }
 
-    /// Late writes of those who were fenced land between the I/Os of others.
-    /// One that hits a chunk may damage an object of the successor, when chunks are few: told, not lost.
+    /// Applies the late writes of fenced owners that are now due. If chunks are scarce, one may
+    /// damage an object of the successor. That damage is reported, and does not count as a silent
+    /// loss.
     fn land_late(&mut self, sector: usize) {
         let mut still = Vec::new();
         for (left, owner, written) in std::mem::take(&mut self.late) {
@@ -391,7 +398,8 @@ impl Core {
 }
 
 impl Port {
-    /// What happens at this I/O, if it is the one: the number of a fate of reads counts reads, of others the rest.
+    /// Starts an I/O and returns the fault that is due, if any. Read faults are scheduled by read
+    /// count, and the others by write and flush count.
     fn begin(&self, reading: bool) -> io::Result<(MutexGuard<'_, Core>, Option<Fate>)> {
         let (ios, framing) = {
             let core = self.disk.lock();
@@ -429,7 +437,7 @@ impl Port {
         Ok((core, fate.map(|(_, fate)| fate)))
     }
 
-    /// From here on this process is refused.
+    /// Makes the disk refuse this process from now on.
     fn refuse(&self) {
         self.disk.fence.store(self.number + 1, Ordering::SeqCst);
     }
@@ -599,7 +607,7 @@ impl Port {
         let at = usize::try_from(offset).expect("it was in the region");
         let is_last = core.pending.last().is_some_and(|last| last.offset == at);
         if core.lying || !is_last {
-            return Ok(()); // It was lost.
+            return Ok(()); // The write was lost.
         }
         let written = core.pending.pop().expect("it was just pushed");
         core.durable[written.offset..][..written.bytes.len()].copy_from_slice(&written.bytes);

@@ -1,4 +1,4 @@
-//! A history in words: owners on one disk, what happens to it, and the oracle's judgement at the end.
+//! Scripted scenarios: owners use one disk, faults are injected, and the oracle checks the result.
 
 use super::oracle::{Found, Oracle, Tolerance};
 use super::tape::Tape;
@@ -12,10 +12,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 pub(crate) type Owner = Log<Arc<Tape>>;
-/// What was wrong.
+/// The result of a check. The error describes the violation.
 pub(crate) type Verdict = Result<(), String>;
 
-/// One disk, and everything that is known about it.
+/// A disk and the oracle that tracks its expected contents.
 pub(crate) struct History {
     pub(crate) guards: Guards,
     pub(crate) disk: Arc<Tape>,
@@ -34,7 +34,7 @@ pub(crate) const SCALED: Format = Format {
     region_bytes: 0,
 };
 
-/// The format, with its region.
+/// Returns the format with `region_bytes` set to fit its contents.
 pub(crate) fn sized(format: Format) -> Format {
     Format {
         region_bytes: format.used_bytes().next_multiple_of(4096),
@@ -43,7 +43,7 @@ pub(crate) fn sized(format: Format) -> Format {
 }
 
 impl History {
-    /// A new log of scaled geometry.
+    /// Creates a log with the scaled-down geometry.
     pub(crate) fn new(guards: Guards) -> Self {
         Self::of(SCALED, guards)
     }
@@ -62,13 +62,13 @@ impl History {
         history
     }
 
-    /// Makes the log, whatever was there.
+    /// Creates the log, overwriting any previous one.
     pub(crate) fn create(&self) {
         let (disk, format) = (&self.disk, self.layout.format());
         create_with(disk, format, Cluster::default(), self.guards).expect("the disk takes it");
     }
 
-    /// The same past on a disk of its own.
+    /// Clones the history onto a separate disk.
     pub(crate) fn fork(&self) -> Self {
         let disk = Tape::new(self.disk.image(), self.layout.format().block_bytes);
         Self {
@@ -83,7 +83,7 @@ impl History {
         opened.map_err(|error| format!("REFUSED: {error}"))
     }
 
-    /// The next owner: opens, judges, claims.
+    /// Opens, validates and claims the log as the next owner.
     pub(crate) fn owner(&mut self, node: u32) -> Result<Owner, String> {
         self.owner_by(claim_of(node, u64::from(node) + 7))
     }
@@ -124,7 +124,7 @@ impl History {
         Ok(())
     }
 
-    /// Everything that was acknowledged is served.
+    /// Checks that the log recovers everything that was acknowledged.
     pub(crate) fn serves(&self) -> Verdict {
         let (found, _) = self.open()?;
         self.oracle.judge(&found, Tolerance::Nothing)?;
@@ -135,7 +135,7 @@ impl History {
         Ok(())
     }
 
-    /// Whoever only looks finds the same.
+    /// Checks that read-only inspection agrees with recovery.
     fn is_described_as(&self, found: &Found) -> Verdict {
         let seen = qlog::inspect::inspect(&self.disk, &mut |_, _| {});
         if let Some(part) = seen.parts().iter().find(|part| part.health.is_corrupt()) {
@@ -163,7 +163,7 @@ impl History {
         ))
     }
 
-    /// It does not open; or if it does, then with everything.
+    /// Checks that the log either fails to open or recovers everything.
     pub(crate) fn serves_or_refuses(&self) -> Verdict {
         match self.open() {
             Err(_) => Ok(()),
@@ -171,7 +171,7 @@ impl History {
         }
     }
 
-    /// And here it must not open, for what was acknowledged is gone.
+    /// Checks that the log fails to open, as it must when acknowledged data is lost.
     pub(crate) fn refuses(&self) -> Verdict {
         self.serves_or_refuses()?;
         match self.open() {
@@ -180,19 +180,19 @@ impl History {
         }
     }
 
-    /// Where the last write was.
+    /// Returns the byte range of the last write.
     pub(crate) fn last_write(&self) -> Range<usize> {
         let (offset, bytes) = self.disk.writes_since(0).pop().expect("there is one");
         offset..offset + bytes.len()
     }
 
-    /// The superblock places at the start of the region, or at its end.
+    /// Returns whether `offset` is in the superblock slots at either end of the region.
     pub(crate) fn is_superblock(&self, offset: usize) -> bool {
         let first = self.layout.superblock(0, 0, 1);
         (offset as u64) < self.layout.scratch() || offset as u64 >= first
     }
 
-    /// Shadow slots and segments.
+    /// Returns whether `offset` is in a shadow slot or a segment.
     pub(crate) fn is_frame(&self, offset: usize) -> bool {
         let frames = self.layout.shadow(0, 0)..self.layout.catalogue(0);
         frames.contains(&(offset as u64))
@@ -209,7 +209,7 @@ impl History {
     }
 }
 
-/// In words, for histories that end with an error of a handle.
+/// Formats a log handle's error as the failure message of a scenario.
 pub(crate) fn told(error: &WriteError) -> String {
     format!("TOLD: {error}")
 }

@@ -1,12 +1,13 @@
-//! How the log is proved: simulated disks, and one oracle over everything that happens on them.
+//! Simulation tests of the log: simulated disks, and one oracle that checks every outcome.
 //!
-//! * [`disk`] is the fault model, [`oracle`] the judge, [`world`] the lives of owners from a seed;
-//! * [`crashes`]: worlds by the thousand, and a million crashes by command;
+//! * [`disk`] is the fault model, [`oracle`] the checker, and [`world`] a seeded sequence of
+//!   owners;
+//! * [`crashes`]: thousands of worlds, and a million crashes on demand;
 //! * [`small`]: every crash of every small world;
 //! * [`sweeps`]: damage to every bit and sector of a small log;
-//! * [`guards`]: a [`history`] for each guard, on a [`tape`], that goes wrong when the guard is off;
-//! * [`regressions`]: what was once wrong;
-//! * [`ring`]: room for whoever comes next, and when a checkpoint is asked for;
+//! * [`guards`]: for each guard, a [`history`] on a [`tape`] that fails when the guard is disabled;
+//! * [`regressions`]: past bugs;
+//! * [`ring`]: free space for the next owner, and when a checkpoint is requested;
 //! * [`threads`]: many threads while the storage fails at its k-th I/O.
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests")]
 

@@ -1,21 +1,21 @@
-//! The one judge: acknowledged ⊆ recovered ⊆ submitted, by content.
+//! The oracle, which checks by content that acknowledged ⊆ recovered ⊆ submitted.
 //!
-//! Records are known by number and content; a checkpoint's state is a digest of every record that it stands for, so
-//! a wrong prefix is noticed behind a checkpoint too. Objects are judged by name: the value that was acknowledged
-//! last, or one that was submitted after it.
+//! Records are identified by LSN and content. A checkpoint's state is a digest of every record that
+//! it covers, so a wrong prefix is detected even after a checkpoint. Objects are checked by name:
+//! each must have its last acknowledged value or one that was submitted later.
 //!
-//! A claim that succeeded settles history: what it recovered is acknowledged from then on (its service acts on it),
-//! and what it did not recover must never come back.
+//! A successful claim makes history final. The recovered data counts as acknowledged from then on,
+//! because the service acts on it, and data that was not recovered must never reappear.
 
 use qlog::{Entry, Guards, Lsn, Note, OpenError, Recovered, Replay, Storage, open_with};
 use std::collections::BTreeMap;
 
-/// What a log handed out.
+/// The data recovered from a log.
 #[derive(Default, Debug)]
 pub(crate) struct Found {
     pub(crate) checkpoint: Option<(u64, Vec<u8>)>,
     pub(crate) records: Vec<(u64, Vec<u8>)>,
-    /// By name; nothing for one that is damaged.
+    /// Object values by name, or `None` for a damaged object.
     pub(crate) objects: BTreeMap<String, Option<Vec<u8>>>,
     pub(crate) next: u64,
     pub(crate) notes: Vec<Note>,
@@ -32,7 +32,7 @@ impl Replay for Found {
 }
 
 impl Found {
-    /// Opens, and reads all objects too.
+    /// Opens the log and reads all its objects.
     pub(crate) fn open<S: Storage>(
         storage: S,
         guards: Guards,
@@ -57,34 +57,34 @@ struct Values {
     since: Vec<Option<Vec<u8>>>,
 }
 
-/// What was submitted and acknowledged.
+/// Tracks the submitted and acknowledged data.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Oracle {
     /// Submitted records, from LSN 1.
     records: Vec<Vec<u8>>,
-    /// `digests[n]` is that of the first n records.
+    /// The running digest after each record.
     digests: Vec<u64>,
     acknowledged: u64,
-    /// Before the frame that was acknowledged last.
+    /// The acknowledged LSN before the last acknowledged frame.
     before_last_frame: u64,
-    /// And before the one before it.
+    /// The acknowledged LSN before the last two acknowledged frames.
     before_that: u64,
     checkpoint: u64,
-    /// What a superblock says was durable, at least.
+    /// Lower bound of the LSN that a superblock records as durable.
     watermark: u64,
     objects: BTreeMap<String, Values>,
 }
 
-/// What damage excuses.
+/// How much acknowledged data the injected damage is allowed to destroy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Tolerance {
     /// Nothing may be missing.
     Nothing,
-    /// The frame that was acknowledged last and that nothing follows.
+    /// The last acknowledged frame, provided that nothing follows it.
     LastFrame,
-    /// That, and the one before it: a misdirected write loses its own and hits another.
+    /// The last two frames: a misdirected write loses its own frame and overwrites another.
     LastTwoFrames,
-    /// Whatever no superblock tells of: a misdirected write of several blocks hits many.
+    /// Everything that no superblock records: a misdirected multi-block write hits many frames.
     SinceSuperblock,
 }
 
@@ -97,7 +97,7 @@ fn digest(before: u64, record: &[u8]) -> u64 {
 }
 
 impl Oracle {
-    /// Appended, and so it may be found.
+    /// Tracks an appended record, which recovery may return from now on.
     pub(crate) fn submit(&mut self, lsn: Lsn, record: &[u8]) {
         assert_eq!(lsn.0, self.records.len() as u64 + 1, "numbers have no gap");
         self.digests
@@ -105,7 +105,8 @@ impl Oracle {
         self.records.push(record.to_vec());
     }
 
-    /// Acknowledged by one frame (or several: then `LastFrame` is all of them).
+    /// Tracks the acknowledgement of one frame, or of several, which `LastFrame` then treats as
+    /// one.
     pub(crate) fn acknowledge(&mut self, lsn: Lsn) {
         if lsn.0 > self.acknowledged {
             self.before_that = self.before_last_frame;
@@ -114,7 +115,7 @@ impl Oracle {
         }
     }
 
-    /// A frame without records follows, or the end is written down.
+    /// Notes that an empty frame follows the last record, or that the end of the log was recorded.
     pub(crate) fn sealed(&mut self) {
         self.before_that = self.acknowledged;
         self.before_last_frame = self.acknowledged;
@@ -128,7 +129,7 @@ impl Oracle {
         count.checked_sub(1).map_or(FNV, |last| self.digests[last])
     }
 
-    /// The checkpoint that stands for the first `upto` records, of this size at least.
+    /// Returns a checkpoint state of at least `bytes` bytes that covers the first `upto` records.
     pub(crate) fn state(&self, upto: u64, bytes: usize) -> Vec<u8> {
         let count = usize::try_from(upto).expect("a count");
         let digest = self.digest(count);
@@ -141,7 +142,7 @@ impl Oracle {
         state
     }
 
-    /// A checkpoint was acknowledged.
+    /// Notes that a checkpoint was acknowledged.
     pub(crate) fn checkpointed(&mut self, upto: u64) {
         self.checkpoint = self.checkpoint.max(upto);
         self.watermark = self.watermark.max(upto);
@@ -162,7 +163,7 @@ impl Oracle {
             .push(value);
     }
 
-    /// A superblock has been written after the last acknowledgement.
+    /// Notes that a superblock was written after the last acknowledgement.
     pub(crate) fn marked(&mut self) {
         self.watermark = self.acknowledged;
     }
@@ -173,14 +174,14 @@ impl Oracle {
         values.since.clear();
     }
 
-    /// Is what was found one of the possible histories? The last record, if so.
+    /// Checks that `found` is a possible history, and returns its last LSN.
     pub(crate) fn judge(&self, found: &Found, tolerance: Tolerance) -> Result<u64, String> {
         let end = self.judge_log(found, tolerance)?;
         self.judge_objects(found)?;
         Ok(end)
     }
 
-    /// The same, of the records alone.
+    /// Like `validate`, but ignores objects.
     pub(crate) fn judge_log(&self, found: &Found, tolerance: Tolerance) -> Result<u64, String> {
         let end = self.judge_records(found)?;
         if found.next != end + 1 {
@@ -230,7 +231,7 @@ impl Oracle {
         Ok(end)
     }
 
-    /// Has every object the value that was acknowledged last, or one that was submitted since?
+    /// Checks that every object has its last acknowledged value or one submitted since.
     pub(crate) fn judge_objects(&self, found: &Found) -> Result<(), String> {
         for name in found.objects.keys() {
             if !self.objects.contains_key(name) {
@@ -239,7 +240,7 @@ impl Oracle {
         }
         for (name, values) in &self.objects {
             let value = match found.objects.get(name) {
-                Some(None) => continue, // Damaged, and told: the caller decides whether it may be.
+                Some(None) => continue, // Reported as damaged: the caller decides if that is OK.
                 Some(Some(value)) => Some(value.clone()),
                 None => None,
             };
@@ -255,7 +256,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// Every object can be read.
+    /// Checks that every object is readable.
     pub(crate) fn objects_are_whole(found: &Found) -> Result<(), String> {
         match found.objects.iter().find(|(_, value)| value.is_none()) {
             Some((name, _)) => Err(format!("REFUSED: the object {name} is damaged")),
@@ -263,7 +264,7 @@ impl Oracle {
         }
     }
 
-    /// A claim succeeded on this: it is history.
+    /// Makes `found` the definitive history after a successful claim.
     pub(crate) fn settle(&mut self, found: &Found) {
         let count = usize::try_from(found.next - 1).expect("a count");
         self.records.truncate(count);
@@ -274,7 +275,7 @@ impl Oracle {
         self.checkpoint = found.checkpoint.as_ref().map_or(0, |(upto, _)| *upto);
         for (name, values) in &mut self.objects {
             let found = match found.objects.get(name) {
-                Some(None) => continue, // It could not be read this time.
+                Some(None) => continue, // The object was unreadable this time.
                 Some(Some(value)) => Some(value.clone()),
                 None => None,
             };

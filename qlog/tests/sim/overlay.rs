@@ -1,5 +1,5 @@
-//! A disk for many short runs from one image: what was written lies over the image, sector by sector, and every flush
-//! is a moment at which a crash can be looked at.
+//! A disk for many short runs from one base image. Writes overlay the image sector by sector, and
+//! every flush is a point at which a crash can be examined.
 
 use super::oracle::Oracle;
 use super::world::{Shared, lock};
@@ -8,32 +8,33 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// What a crash keeps or loses as a whole.
+/// Size in bytes of the unit that a crash keeps or loses atomically.
 pub(crate) const SECTOR: usize = 64;
 
-/// Bytes that were written, or arrived.
+/// Bytes that were written or that reached the disk.
 #[derive(Clone, Debug)]
 pub(crate) struct Patch {
     pub(crate) offset: usize,
     pub(crate) bytes: Arc<[u8]>,
 }
 
-/// What lies over the image when a run begins.
+/// The changes on top of the base image at the start of a run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Over {
     pub(crate) patches: Vec<Patch>,
-    /// How many of them a flush has kept.
+    /// Number of patches that have been flushed.
     pub(crate) flushed: usize,
     /// Sectors that cannot be read.
     pub(crate) broken: BTreeSet<usize>,
 }
 
-/// A flush with something to keep: just before it, every write since the last one may be there or not.
+/// A flush with pending writes. Just before it, each write since the previous flush may or may not
+/// be on the disk.
 #[derive(Clone, Debug)]
 pub(crate) struct Moment {
     pub(crate) flushed: usize,
     pub(crate) upto: usize,
-    /// What is known by then.
+    /// The oracle's state at this point.
     pub(crate) oracle: Oracle,
 }
 
@@ -82,7 +83,7 @@ impl Overlay {
     }
 }
 
-/// These bytes of an image with something over it.
+/// Reads from `base` with `patches` applied.
 pub(crate) fn read(base: &[u8], patches: &[Patch], offset: usize, buffer: &mut [u8]) {
     buffer.copy_from_slice(&base[offset..][..buffer.len()]);
     let end = offset + buffer.len();

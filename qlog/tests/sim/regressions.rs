@@ -1,4 +1,4 @@
-//! What was once wrong, each as a small history. The changes that mended them are in the history of this crate.
+//! Regression tests, each a small scenario. The fixes are in this crate's commit history.
 
 use super::history::{History, Owner, SCALED, Verdict, told};
 use super::oracle::{Found, Oracle, Tolerance};
@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 const ON: Guards = Guards::ALL_ON;
 
-/// With the first 448 bytes of a block for frames: the head of a segment, the first frame and more are in one.
+/// The first 448 bytes of a block hold frames, so the segment header, the first frame and more fit
+/// in one block.
 const LARGER_BLOCKS: Format = Format {
     block_bytes: 512,
     segment_bytes: 4096,
@@ -21,7 +22,7 @@ fn append(history: &mut History, log: &Owner, record: &[u8]) -> Verdict {
     history.append(log, record).map_err(|error| told(&error))
 }
 
-/// Makes room by a checkpoint otherwise.
+/// Appends the record or, if the log is full, writes a checkpoint to free space.
 fn append_if_there_is_room(history: &mut History, log: &Owner, record: &[u8]) -> Verdict {
     match history.append(log, record) {
         Err(WriteError::Full { .. }) => {
@@ -32,8 +33,9 @@ fn append_if_there_is_room(history: &mut History, log: &Owner, record: &[u8]) ->
     }
 }
 
-/// A record in the cache of the disk only: its owner was killed under the flush. The next owner reads it, and its
-/// superblock says where it ends; then the power goes, and only the superblock was kept.
+/// A record is only in the disk's cache, because its owner was killed during the flush. The next
+/// owner reads the record and stores its end in a superblock. Then power fails, and only the
+/// superblock survives.
 #[test]
 fn a_claim_keeps_what_it_read_before_it_says_that_it_is_there() -> Verdict {
     let mut history = History::new(ON);
@@ -67,7 +69,7 @@ fn a_claim_keeps_what_it_read_before_it_says_that_it_is_there() -> Verdict {
     history.serves()
 }
 
-/// The last frame of a block that is written home again may have begun in the block before.
+/// When a block is rewritten at its home location, its last frame may start in the previous block.
 #[test]
 fn a_record_that_ends_in_a_torn_block_is_read_from_its_shadow() -> Verdict {
     let mut history = History::new(ON);
@@ -75,7 +77,7 @@ fn a_record_that_ends_in_a_torn_block_is_read_from_its_shadow() -> Verdict {
     append(&mut history, &log, &[1; 300])?; // From block 1 into block 2,
     append(&mut history, &log, &[2; 8])?; // which is now in a shadow slot,
     let torn = history.fork();
-    append(&mut history, &log, &[3; 300])?; // and is written home again.
+    append(&mut history, &log, &[3; 300])?; // and is rewritten at home.
     let last = history.last_write();
     assert_eq!(last.start % 256, 0, "whole blocks");
     torn.disk.garble(last);
@@ -86,8 +88,8 @@ fn a_record_that_ends_in_a_torn_block_is_read_from_its_shadow() -> Verdict {
 fn a_head_in_a_torn_block_is_read_from_its_shadow() -> Verdict {
     let mut history = History::of(LARGER_BLOCKS, ON);
     let log = history.owner(1)?;
-    append(&mut history, &log, &[1; 8])?; // With the head,
-    append(&mut history, &log, &[1; 8])?; // and behind them, in a shadow slot.
+    append(&mut history, &log, &[1; 8])?; // Written with the segment header.
+    append(&mut history, &log, &[1; 8])?; // Follows both, in a shadow slot.
     let torn = history.fork();
     append(&mut history, &log, &[2; 600])?;
     let (_, bytes) = history.disk.writes_since(0).pop().expect("it was written");
@@ -100,7 +102,7 @@ fn a_head_in_a_torn_block_is_read_from_its_shadow() -> Verdict {
     Ok(())
 }
 
-/// The frames of a segment prove that it was begun, when its head is lost.
+/// If a segment's header is lost, its frames prove that the segment was started.
 #[test]
 fn a_segment_whose_head_is_lost_is_missed() -> Verdict {
     let mut history = History::new(ON);
@@ -114,12 +116,12 @@ fn a_segment_whose_head_is_lost_is_missed() -> Verdict {
         }
     }
     history.disk.garble(begun..begun + 128);
-    history.serves()?; // The head is worked out again.
+    history.serves()?; // The header is reconstructed.
     history.disk.garble(begun + 128..begun + 192);
     history.refuses() // The first frame is damaged too, but not the second.
 }
 
-/// Whatever the older owner had under way may arrive at any time of the next epoch.
+/// An in-flight write of the previous owner may arrive at any time during the next epoch.
 #[test]
 fn a_late_write_hits_nothing_of_the_next_epoch_at_any_time() -> Verdict {
     let mut late = Vec::new();
@@ -168,9 +170,10 @@ fn a_late_write_hits_nothing_of_the_next_epoch_at_any_time() -> Verdict {
     Ok(())
 }
 
-/// Five segments: one with a record that is kept, two that the owner before may still be writing to, the first one of
-/// the present owner, which holds no record yet, and another. When the first one was left as it was, the ring came round
-/// to it while the superblock still named it.
+/// There are five segments: one with a retained record, two that the previous owner may still be
+/// writing to, the current owner's first segment, which has no record yet, and one more. The bug:
+/// the owner left its first segment empty, and the ring wrapped around to it while the superblock
+/// still referenced it.
 #[test]
 fn a_first_segment_without_records_is_not_left() -> Verdict {
     let five = Format {
@@ -183,7 +186,7 @@ fn a_first_segment_without_records_is_not_left() -> Verdict {
     append(&mut history, &log, b"kept")?;
     let _idle = history.owner(2)?;
     let log = history.owner(3)?;
-    history.checkpoint(&log, 1, 16).map_err(|e| told(&e))?; // The next record begins a segment, if it may.
+    history.checkpoint(&log, 1, 16).map_err(|e| told(&e))?; // Appends may now roll over.
     loop {
         match history.append(&log, &[1; 700]) {
             Err(WriteError::Full { .. }) => return Ok(()),
@@ -193,7 +196,7 @@ fn a_first_segment_without_records_is_not_left() -> Verdict {
     }
 }
 
-/// At the next write of a superblock the owner appends this record first, as another thread would.
+/// Appends `record` just before the next superblock write, as a concurrent thread would.
 fn append_beside_the_next_superblock(history: &mut History, log: &Arc<Owner>, record: &[u8]) {
     let (layout, beside) = (history.layout, Arc::downgrade(log));
     let (mut due, copy) = (true, record.to_vec());
@@ -209,8 +212,9 @@ fn append_beside_the_next_superblock(history: &mut History, log: &Arc<Owner>, re
     history.oracle.submit(log.position().next, record);
 }
 
-/// The superblock that is written still names the segment that the owner leaves meanwhile. It was taken for free, and
-/// begun again; and when its block was then torn, what was in its shadow slots was not looked for.
+/// The superblock being written still references the segment that the owner is leaving. The bug:
+/// that segment was considered free and reused, and when its block was then torn, recovery did not
+/// search its shadow slots.
 #[test]
 fn a_segment_that_a_superblock_names_is_not_begun_again() -> Verdict {
     let five = Format {
@@ -250,8 +254,9 @@ fn a_segment_that_a_superblock_names_is_not_begun_again() -> Verdict {
     Ok(())
 }
 
-/// A segment that is begun while a superblock is written is chosen among those that were free before it; whoever reads
-/// that superblock may take others for free. The write arrives late: the next epoch has to have left its place alone.
+/// A segment started during a superblock write is chosen from those that were free before the
+/// write, but a reader of that superblock may consider other segments free. The segment's write
+/// arrives late, so the next epoch must not have used its location.
 #[test]
 fn a_segment_that_was_begun_beside_a_superblock_is_left_alone_by_the_next_epoch() -> Verdict {
     let mut begun = 0;
@@ -284,7 +289,8 @@ fn a_segment_that_was_begun_beside_a_superblock_is_left_alone_by_the_next_epoch(
     Ok(())
 }
 
-/// Three owners, each of which leaves a record that is kept or none, and a checkpoint or none.
+/// Runs three owners. The bits of `past` select whether each leaves a retained record and whether
+/// it writes a checkpoint.
 fn owner_with_a_past(history: &mut History, past: u32) -> Result<Owner, String> {
     let mut log = history.owner(1)?;
     for node in 0..3 {
@@ -318,13 +324,14 @@ fn no_segment_is_begun_for_a_seal() -> Verdict {
         history.serves()?;
         let begun = history.disk.writes_since(0);
         let mut begun = begun.iter().filter(|(_, bytes)| bytes.starts_with(b"QSEG"));
-        // The kind of a segment's first frame, which is behind 128 bytes of head: 2 is a seal.
+        // Check the kind of the first frame, which follows the 128-byte header. Kind 2 is a seal.
         assert!(begun.all(|(_, bytes)| bytes[128 + 14] != 2));
     }
     Ok(())
 }
 
-/// A claim was cut short; the next owner did not see it, and claims the same epoch with the same number.
+/// A claim was interrupted. The next owner did not see it, and claims the same epoch with the same
+/// number.
 #[test]
 fn of_two_superblocks_of_one_epoch_the_one_that_was_used_counts() -> Verdict {
     let mut history = History::new(ON);
@@ -344,7 +351,7 @@ fn of_two_superblocks_of_one_epoch_the_one_that_was_used_counts() -> Verdict {
     append(&mut history, &log, b"and another")?; // In a shadow slot.
     history.disk.put(*offset, bytes);
     history.serves()?;
-    // When nobody began a segment, it does not matter which.
+    // If neither owner started a segment, either superblock will do.
     let second = history.disk.writes_since(0);
     let mut copies = second
         .iter()
@@ -353,7 +360,7 @@ fn of_two_superblocks_of_one_epoch_the_one_that_was_used_counts() -> Verdict {
     before.disk.put(*offset, bytes);
     before.disk.put(*other, second);
     before.serves()?;
-    // When both did, two owners wrote at once.
+    // If both started a segment, two owners wrote concurrently.
     append(&mut short, &unused, b"of the other")?;
     let first_frame = short.disk.writes_since(0).pop();
     let (head, first_frame) = first_frame.expect("its first segment");
@@ -364,7 +371,8 @@ fn of_two_superblocks_of_one_epoch_the_one_that_was_used_counts() -> Verdict {
     }
 }
 
-/// For an older checkpoint the log makes good, for an older object nothing does.
+/// Replaying the log compensates for an outdated checkpoint, but nothing can for an outdated
+/// object.
 #[test]
 fn an_older_catalogue_serves_only_when_no_object_was_changed_since() -> Verdict {
     let mut history = History::new(ON);
@@ -407,7 +415,8 @@ fn a_flipped_bit_of_a_catalogue_or_a_chunk_is_mended() -> Verdict {
     Ok(())
 }
 
-/// Only superblocks that are older than the log lead here, or, as here, an owner that left nothing free.
+/// This error requires superblocks that are older than the log or, as here, an owner that left no
+/// segment free.
 #[test]
 fn a_claim_that_finds_no_segment_says_so() -> Verdict {
     let mut history = History::new(Guards::without(Guard::Reserve));
@@ -421,7 +430,8 @@ fn a_claim_that_finds_no_segment_says_so() -> Verdict {
     }
 }
 
-/// A superblock of the log that was in the region before arrives when a new log is there: it has the higher epoch.
+/// A delayed superblock of the region's previous log arrives after a new log was created, and has
+/// the higher epoch.
 #[test]
 fn a_late_superblock_of_the_log_that_was_here_before_counts_for_nothing() -> Verdict {
     let mut before = History::new(ON);
@@ -471,7 +481,8 @@ fn superblocks_of_two_logs_as_many_of_each_are_refused() -> Verdict {
     }
 }
 
-/// A log is made over another, and the power goes: what was there is there as it was, or not at all.
+/// Power fails while a log is created over an existing one. The old log must be either intact or
+/// gone.
 #[test]
 fn a_creation_that_was_cut_short_leaves_no_log_without_its_records() -> Verdict {
     let mut before = History::new(ON);
@@ -519,7 +530,7 @@ fn a_creation_that_was_cut_short_leaves_no_log_without_its_records() -> Verdict 
     Ok(())
 }
 
-/// A checkpoint of everything makes room, on a ring of any size and whatever the owners before left.
+/// A checkpoint of all records frees space for any ring size and any state left by previous owners.
 #[test]
 fn after_a_checkpoint_of_everything_a_full_log_takes_records_again() -> Verdict {
     for (segments, past) in (4..=7).flat_map(|segments| (0..64).map(move |past| (segments, past))) {
@@ -531,8 +542,8 @@ fn after_a_checkpoint_of_everything_a_full_log_takes_records_again() -> Verdict 
     Ok(())
 }
 
-/// Of five segments three are left alone for what the owner before may have under way: with the present one and one for
-/// the records behind the checkpoint before, none is left.
+/// Three of five segments are set aside for the previous owner's in-flight writes. The current
+/// segment and one for the records after the previous checkpoint use up the rest.
 #[test]
 fn the_segments_that_are_left_alone_count_when_a_checkpoint_makes_room() -> Verdict {
     let five = Format {
@@ -572,8 +583,8 @@ fn goes_on_when_it_is_full(history: &mut History, log: &Owner) -> Verdict {
     Ok(())
 }
 
-/// The owner parks while a checkpoint is under way, which ends the handle: nothing is written any more, and no mark of a
-/// hand-over.
+/// The owner parks during a checkpoint that fails and poisons the handle. Nothing more is written,
+/// not even the hand-over mark.
 #[test]
 fn a_log_that_ended_while_it_was_parked_is_not_parked() -> Verdict {
     let mut history = History::new(ON);

@@ -1,5 +1,5 @@
-//! Room in the ring: for owners in a row that write little and die, for the one who comes after a full log, and how often a
-//! checkpoint is asked for.
+//! Tests of free space in the ring: successive owners that write little and die, an owner that
+//! inherits a full log, and how often a checkpoint is requested.
 
 use super::disk::{Disk, Fate, Port};
 use super::rng::Rng;
@@ -26,7 +26,8 @@ fn checkpoint_all<S: Storage>(log: &Log<S>) -> Result<(), WriteError> {
     log.checkpoint(Lsn(log.position().durable.0 - 1), b"all so far")
 }
 
-/// Appends; when the log is full, a checkpoint of what is durable must make room. Says whether one was needed.
+/// Appends a record. If the log is full, a checkpoint of the durable records must free space.
+/// Returns whether a checkpoint was needed.
 fn append(log: &Log<Port>, record: &[u8]) -> Result<bool, WriteError> {
     match log.append_durable(record) {
         Err(WriteError::Full { .. }) => {}
@@ -41,7 +42,8 @@ fn append(log: &Log<Port>, record: &[u8]) -> Result<bool, WriteError> {
     }
 }
 
-/// Owners that write a few records each, mostly without a checkpoint, and die at any of their writes and flushes.
+/// Runs owners that each write a few records, mostly without a checkpoint, and die at a random
+/// write or flush.
 fn owners_in_a_row(seed: u64) -> (u32, u32) {
     let mut rng = Rng::new(seed);
     let format = ring_of(rng.pick(&[4, 5, 6, 8, 16]), rng.pick(&[4, 8]));
@@ -137,7 +139,7 @@ fn a_checkpoint_is_asked_for_in_time_and_only_when_it_is_worth_it() {
             }
         }
         println!("{segments} segments: {checkpoints} checkpoints for 20000 records");
-        // Each is worth half a segment, less the blocks at its ends.
+        // Each checkpoint frees half a segment, minus the blocks at its ends.
         let worth = format.segment_bytes / 2 - 2 * 4096;
         let most = 20_000 * 400 / worth;
         assert!(checkpoints <= most, "{segments}: {checkpoints}");

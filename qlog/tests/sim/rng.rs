@@ -1,6 +1,5 @@
-//! Numbers from a seed (SplitMix64): a run repeats exactly.
+//! Seeded pseudo-random numbers (SplitMix64), which make runs reproducible.
 
-/// A source of numbers.
 #[derive(Clone, Debug)]
 pub(crate) struct Rng(u64);
 
@@ -17,12 +16,12 @@ impl Rng {
         z ^ (z >> 31)
     }
 
-    /// From 0 to `bound - 1`.
+    /// Returns a number in `0..bound`.
     pub(crate) fn below(&mut self, bound: usize) -> usize {
         usize::try_from(self.next() % bound as u64).expect("below a usize")
     }
 
-    /// True once in `n`.
+    /// Returns `true` with probability `1/n`.
     pub(crate) fn one_in(&mut self, n: usize) -> bool {
         self.below(n) == 0
     }

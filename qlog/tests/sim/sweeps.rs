@@ -1,7 +1,9 @@
-//! Damage to every byte of a small log: each truncation, each flipped bit, each sector zeroed and garbled.
+//! Damages every byte of a small log: every truncation, every bit flip, and every sector zeroed and
+//! garbled.
 //!
-//! A flipped bit is mended or an error. A sector may cost the frame that was acknowledged last and that nothing
-//! follows; everything else is served from a second copy, or is an error.
+//! A flipped bit is either repaired or reported as an error. A damaged sector may lose the last
+//! acknowledged frame if nothing follows it. Any other data is recovered from a second copy or
+//! causes an error.
 
 use super::oracle::{Found, Oracle, Tolerance};
 use super::overlay::{Over, Overlay, Patch, SECTOR};
@@ -25,7 +27,7 @@ fn format() -> Format {
     format
 }
 
-/// How the last owner left it.
+/// The state in which the last owner left the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum End {
     Open,
@@ -33,7 +35,8 @@ enum End {
     Closed,
 }
 
-/// Three owners, two checkpoints, an object, frames at home and in shadow slots, two segments of the last epoch.
+/// Builds a log with three owners, two checkpoints, an object, frames at their home location and in
+/// shadow slots, and two segments in the last epoch.
 fn small_log(end: End) -> (Vec<u8>, Oracle) {
     let storage = Arc::new(MemoryStorage::from_image(image(format()), 256));
     let mut oracle = Oracle::default();
@@ -70,7 +73,7 @@ fn small_log(end: End) -> (Vec<u8>, Oracle) {
     (storage.image(), oracle)
 }
 
-/// What a damaged image must be: served, or an error.
+/// Checks that a damaged image either recovers correctly (`true`) or fails to open (`false`).
 fn judge(
     image: &Arc<Vec<u8>>,
     damage: Patch,
@@ -87,7 +90,7 @@ fn judge(
         Err(_) => Ok(false),
         Ok((found, opened)) => {
             oracle.judge(&found, tolerance)?;
-            // What serves can be claimed, and is the same for the next owner.
+            // A log that opens can be claimed, and the next owner must find the same records.
             let next = opened.next_lsn();
             let Ok(_log) = opened.claim(claim_of(9, 99)) else {
                 return Ok(true);
@@ -106,7 +109,7 @@ const ENDS: [End; 3] = [End::Open, End::Sealed, End::Closed];
 
 #[test]
 fn a_flipped_bit_is_mended_or_told() {
-    // Coprime to 8: each bit of a byte has its turn.
+    // Coprime to 8, so every bit position is covered.
     flip_bits(7);
 }
 
@@ -116,7 +119,7 @@ fn whole_sweep_every_flipped_bit_is_mended_or_told() {
     flip_bits(1);
 }
 
-/// Flips one bit of so many in the log, one after another.
+/// Flips every `stride`-th bit of the log, one at a time.
 fn flip_bits(of: usize) {
     let layout = format().layout().unwrap();
     let ends = layout.scratch()..layout.superblock(0, 0, 1);
@@ -128,8 +131,8 @@ fn flip_bits(of: usize) {
         for bit in 0..image.len() * 8 {
             let sector = &image[bit / 8 / SECTOR * SECTOR..][..SECTOR];
             let step = match end {
-                _ if sector.iter().all(|byte| *byte == 0) => 512, // It was never written.
-                // Every bit of a superblock makes the whole copy void; a test of its own sees to that.
+                _ if sector.iter().all(|byte| *byte == 0) => 512, // Never written.
+                // Any flipped bit invalidates a whole superblock copy. A separate test covers that.
                 _ if is_superblock(bit / 8) => 29,
                 End::Open => of,
                 End::Sealed | End::Closed => 7 * of,

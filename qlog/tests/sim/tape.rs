@@ -1,5 +1,5 @@
-//! A disk that records what it is told, and does otherwise where a script says so: for histories in words, and for
-//! every crash of a workload.
+//! A disk that records its operations and injects scripted faults. Used for scripted scenarios and
+//! to enumerate the crashes of a workload.
 
 use qlog::Storage;
 use std::collections::BTreeSet;
@@ -14,20 +14,19 @@ pub(crate) enum Op {
     Flush,
 }
 
-/// What becomes of it.
+/// The outcome that the script chooses for an operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Act {
-    /// It is done.
+    /// Performs the operation.
     Do,
-    /// It is told as done.
+    /// Reports success without performing the operation.
     Lose,
-    /// It is told as failed, and nothing is written.
+    /// Reports failure and writes nothing.
     Fail,
 }
 
 type Script = Box<dyn FnMut(&Op) -> Act + Send>;
 
-/// The disk.
 pub(crate) struct Tape {
     block: u32,
     core: Mutex<Core>,
@@ -36,9 +35,9 @@ pub(crate) struct Tape {
 
 struct Core {
     image: Vec<u8>,
-    /// What a flush has kept.
+    /// The flushed contents.
     durable: Vec<u8>,
-    /// What none has kept yet, in order.
+    /// Unflushed writes, in order.
     pending: Vec<(usize, Vec<u8>)>,
     /// Blocks that cannot be read.
     unreadable: BTreeSet<usize>,
@@ -71,29 +70,29 @@ impl Tape {
         self.core.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What it holds.
+    /// Returns the disk's contents.
     pub(crate) fn image(&self) -> Vec<u8> {
         self.lock().image.clone()
     }
 
-    /// What a power cut now keeps at least, and the writes of which it keeps what it likes.
+    /// Returns the contents that would survive a power cut now, and the writes that may or may not
+    /// survive it.
     pub(crate) fn at_a_cut(&self) -> (Vec<u8>, Vec<(usize, Vec<u8>)>) {
         let core = self.lock();
         (core.durable.clone(), core.pending.clone())
     }
 
-    /// From now on this decides. It runs outside of all locks, so it may use the disk; what it does there itself is
-    /// not decided by it.
+    /// Installs the script that decides each operation's outcome. It runs with no lock held, so it
+    /// may use the disk. Its own operations bypass the script.
     pub(crate) fn script(&self, script: impl FnMut(&Op) -> Act + Send + 'static) {
         *self.script.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(script));
     }
 
-    /// No script any more.
     pub(crate) fn as_it_is(&self) {
         *self.script.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
-    /// The writes since this many operations: where, and how many bytes.
+    /// Returns the offset and data of each write after the first `ops` operations.
     pub(crate) fn writes_since(&self, ops: usize) -> Vec<(usize, Vec<u8>)> {
         let core = self.lock();
         let writes = core.ops[ops..].iter().filter_map(|op| match op {
@@ -103,31 +102,31 @@ impl Tape {
         writes.collect()
     }
 
-    /// How many operations there were.
+    /// Returns the number of operations so far.
     pub(crate) fn now(&self) -> usize {
         self.lock().ops.len()
     }
 
-    /// Bytes arrive behind everybody's back.
+    /// Writes bytes directly, without recording the write or consulting the script.
     pub(crate) fn put(&self, offset: usize, bytes: &[u8]) {
         let mut core = self.lock();
         core.image[offset..][..bytes.len()].copy_from_slice(bytes);
         core.durable[offset..][..bytes.len()].copy_from_slice(bytes);
     }
 
-    /// More than one bit of each sector is wrong.
+    /// Corrupts more than one bit of each sector in the range.
     pub(crate) fn garble(&self, range: Range<usize>) {
         for (index, byte) in self.lock().image[range].iter_mut().enumerate() {
             *byte ^= 0x5a ^ index.to_le_bytes()[0];
         }
     }
 
-    /// One bit is wrong.
+    /// Flips one bit.
     pub(crate) fn flip(&self, offset: usize, bit: u8) {
         self.lock().image[offset] ^= 1 << bit;
     }
 
-    /// These bytes cannot be read any more.
+    /// Makes the blocks in this byte range unreadable.
     pub(crate) fn spoil(&self, range: Range<usize>) {
         let block = self.block as usize;
         let blocks = range.start / block..range.end.div_ceil(block);

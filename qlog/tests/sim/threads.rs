@@ -1,5 +1,5 @@
-//! Many threads on one handle while the storage fails at its k-th I/O, for every k: nobody hangs, everybody is told
-//! the same, and the next open is within the oracle.
+//! Many threads share one handle while the storage fails at its k-th I/O, for every k. No thread
+//! hangs, all get the same error, and the next open satisfies the oracle.
 
 use super::disk::{Disk, Fate};
 use super::oracle::Found;
@@ -46,7 +46,7 @@ fn checkpoints<S: qlog::Storage>(log: &Log<S>) {
     }
 }
 
-/// The poison, when the k-th I/O met it.
+/// Injects `fate` at the k-th I/O. Returns the poison error if the handle was poisoned.
 fn with_failure(k: u64, fate: Fate) -> Option<Poisoned> {
     let format = qlog::Format {
         segments: 7,
@@ -96,7 +96,8 @@ fn with_failure(k: u64, fate: Fate) -> Option<Poisoned> {
     );
     if let Some(poisoned) = &poisoned {
         let possible = poisoned.indeterminate.start.0 - 1..poisoned.indeterminate.end.0;
-        // A frame that was under way when another thread's write failed may have been acknowledged after all.
+        // A frame that was in flight when another thread's write failed may still have been
+        // acknowledged.
         assert!(
             possible.contains(&end),
             "k {k}: {end} is not in {possible:?}"

@@ -1,5 +1,6 @@
-//! One world: a disk, the lives of the log's owners on it, and the oracle over all of them. Everything follows from
-//! the seed but the log's id, which `qlog` draws itself and which decides nothing.
+//! A simulated world: a disk, the successive owners of its log, and the oracle that checks them.
+//! The seed determines everything except the log's id, which `qlog` generates and which affects no
+//! decision.
 
 use super::disk::{Disk, Fate, Phase, Port};
 use super::oracle::{Found, Oracle, Tolerance};
@@ -12,23 +13,24 @@ use qlog::{
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// What a world is made of.
+/// The configuration of a world.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Setting {
     pub(crate) guards: Guards,
-    /// The fates that may befall its owners.
+    /// The faults that may hit an owner.
     pub(crate) fates: &'static [Fate],
     pub(crate) lying: bool,
-    /// Flip a bit between lives.
+    /// Whether to flip a bit between incarnations.
     pub(crate) flips: bool,
-    /// Owners of real geometry: 4096-byte blocks of 512-byte sectors.
+    /// Whether to use real geometry: 4096-byte blocks of 512-byte sectors.
     pub(crate) real_geometry: bool,
-    /// Many checkpoints, and appends beside each of them, on rings of many small segments.
+    /// Whether to run many checkpoints, each with concurrent appends, on rings of many small
+    /// segments.
     pub(crate) beside: bool,
     pub(crate) lives: usize,
 }
 
-/// The power cut, and what a process may suffer without the disk doing wrong.
+/// Power cuts and other failures that can hit a process while the disk behaves correctly.
 pub(crate) const HONEST: &[Fate] = &[
     Fate::Cut,
     Fate::Cut,
@@ -43,7 +45,7 @@ pub(crate) const HONEST: &[Fate] = &[
     Fate::NoSpace,
 ];
 
-/// The disk does wrong: an error is allowed, a shorter log is not.
+/// Faults in which the disk misbehaves. They may cause an error, but never a shorter log.
 pub(crate) const DISHONEST: &[Fate] = &[
     Fate::Cut,
     Fate::Lost,
@@ -64,15 +66,15 @@ impl Setting {
     };
 }
 
-/// What came of it.
+/// Statistics of a run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) worlds: u64,
     pub(crate) lives: u64,
-    /// By what the owner was doing, and whether a frame was not durable yet.
+    /// Power cuts, by the owner's phase and by whether a frame was not yet durable.
     pub(crate) cuts: BTreeMap<(Phase, bool), u64>,
     pub(crate) fates: BTreeMap<String, u64>,
-    /// Opens that were refused after the disk had done wrong.
+    /// Number of opens that were refused after the disk had misbehaved.
     pub(crate) refused: u64,
     pub(crate) records: u64,
     pub(crate) checkpoints: u64,
@@ -97,7 +99,7 @@ impl Tally {
         self.cuts.values().sum()
     }
 
-    /// Of a hundred cuts, those that this holds for.
+    /// Returns the percentage of power cuts that match the predicate.
     pub(crate) fn percent(&self, of: impl Fn(Phase, bool) -> bool) -> u64 {
         let some = self
             .cuts
@@ -132,9 +134,9 @@ impl std::fmt::Display for Tally {
     }
 }
 
-/// Sizes for a world.
+/// Picks a random format for a world.
 pub(crate) fn geometry(rng: &mut Rng, real: bool) -> Format {
-    // Of 256 bytes only one frame fits behind another into a block, of 512 several do.
+    // A 256-byte block holds only two frames, whereas a 512-byte block holds several.
     let block_bytes: u32 = if real {
         4096
     } else {
@@ -154,7 +156,7 @@ pub(crate) fn geometry(rng: &mut Rng, real: bool) -> Format {
     format
 }
 
-/// A region with a new log.
+/// Returns the image of a region with a new log.
 pub(crate) fn image(format: Format) -> Vec<u8> {
     let bytes = usize::try_from(format.region_bytes).expect("small");
     let memory = MemoryStorage::new(bytes, format.block_bytes);
@@ -166,28 +168,28 @@ pub(crate) fn image(format: Format) -> Vec<u8> {
     memory.image()
 }
 
-/// The bytes of the region that frames are written to.
+/// Returns the byte range that frames are written to.
 pub(crate) fn frame_places(format: Format) -> std::ops::Range<usize> {
     let layout = format.layout().expect("it was used");
     let at = |offset: u64| usize::try_from(offset).expect("small");
     at(layout.shadow(0, 0))..at(layout.catalogue(0))
 }
 
-/// And the bytes of the chunks.
+/// Returns the byte range of the chunks.
 pub(crate) fn chunk_places(format: Format) -> std::ops::Range<usize> {
     let layout = format.layout().expect("it was used");
     let at = |offset: u64| usize::try_from(offset).expect("small");
     at(layout.chunk(0))..at(layout.chunk(format.chunks))
 }
 
-/// Owners share it with what runs in between.
+/// The oracle, shared between the owners and the hooks that run during their I/O.
 pub(crate) type Shared = Arc<Mutex<Oracle>>;
 
 pub(crate) fn lock(oracle: &Shared) -> MutexGuard<'_, Oracle> {
     oracle.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A claim that repeats: its incarnation is given.
+/// Returns a claim with a fixed incarnation, so that runs are reproducible.
 pub(crate) fn claim_of(node: u32, incarnation: u64) -> Claim {
     let owner = Owner {
         node,
@@ -200,7 +202,7 @@ pub(crate) fn claim_of(node: u32, incarnation: u64) -> Claim {
     }
 }
 
-/// Whoever asks it is told that the disk refuses everybody else, as it does here.
+/// A proof that always succeeds, because the simulated disk does fence all other owners.
 struct Reserved;
 
 impl Proof for Reserved {
@@ -209,7 +211,7 @@ impl Proof for Reserved {
     }
 }
 
-/// The same, of an owner that proves its right when its incarnation is even.
+/// Like `claim_of`, but with a proof of ownership if `incarnation` is even.
 pub(crate) fn claim_by_right_of(node: u32, incarnation: u64) -> Claim {
     let claim = claim_of(node, incarnation);
     if incarnation.is_multiple_of(2) {
@@ -219,11 +221,12 @@ pub(crate) fn claim_by_right_of(node: u32, incarnation: u64) -> Claim {
     claim
 }
 
-/// A disk that did nothing wrong damages what was under way, and that ends the log or is void.
+/// Checks that recovery reports no damage to durable data. A correct disk damages only in-flight
+/// writes, which either end the log or are ignored.
 fn nothing_is_missed(found: &Found) -> Result<(), String> {
     let is_missed = |note: &&Note| match note {
         Note::CoveredDamage { .. } | Note::OlderCheckpoint { .. } => true,
-        // A head was under way with its first frame, which may be whole.
+        // A segment header was in flight with its first frame, which may be intact.
         Note::SegmentHead { .. }
         | Note::SuperblockCopy { .. }
         | Note::FlippedBit { .. }
@@ -236,24 +239,25 @@ fn nothing_is_missed(found: &Found) -> Result<(), String> {
     }
 }
 
-/// A world under way.
+/// A running world.
 pub(crate) struct World {
     setting: Setting,
     rng: Rng,
     disk: Arc<Disk>,
     oracle: Shared,
     owners: u32,
-    /// The last one that tried to claim.
+    /// The last owner that tried to claim the log.
     claimed: u32,
     tally: Tally,
-    /// The disk has done wrong, and the log may refuse from now on.
+    /// Whether the disk has misbehaved, after which the log may refuse to open.
     wrong: bool,
-    /// Faults of the disk since a superblock was last written and read back: two may take both its copies.
+    /// Disk faults since a superblock was last written and read back. Two may destroy both its
+    /// copies.
     faults: u32,
     tolerance: Tolerance,
 }
 
-/// Lives through a world, and says what was wrong.
+/// Runs a world, and returns its statistics and the first violation.
 pub(crate) fn run(seed: u64, setting: Setting) -> (Tally, Result<(), String>) {
     let mut world = World::new(seed, setting);
     let mut result = Ok(());
@@ -306,7 +310,8 @@ impl World {
         }
     }
 
-    /// One owner: opens, is judged, claims, works, ends. False when the log refuses, as it may.
+    /// Runs one owner: open, validate, claim, work and exit. Returns `false` if the log
+    /// legitimately refuses to open.
     fn life(&mut self) -> Result<bool, String> {
         self.tally.lives += 1;
         self.owners += 1;
@@ -315,7 +320,7 @@ impl World {
         }
         let fate = self.draw_fate();
         let port = self.disk.port(self.owners, fate);
-        self.disk.lock().aimed = self.rng.one_in(4); // Frames are few among the I/Os of a claim or a checkpoint.
+        self.disk.lock().aimed = self.rng.one_in(4); // Few claim or checkpoint I/Os are frames.
         self.disk.phase(Phase::Recovery);
         let opened = Found::open(port, self.setting.guards);
         let over = self.is_over(fate);
@@ -328,7 +333,7 @@ impl World {
                     .and_then(|()| self.work(found, opened))
                     .map(|()| true)
             }
-            Err(_) if self.disk.lock().struck => Ok(true), // Its end, or an I/O that failed: open again.
+            Err(_) if self.disk.lock().struck => Ok(true), // Died or hit an I/O error: reopen.
             Err(_) if self.wrong => {
                 self.tally.refused += 1;
                 Ok(false)
@@ -341,7 +346,7 @@ impl World {
         Ok(goes_on)
     }
 
-    /// The process is gone before it could act on what it read.
+    /// Returns whether the process died before it could act on what it read.
     fn is_over(&self, fate: Option<(u64, Fate)>) -> bool {
         let died = matches!(fate, Some((_, Fate::Cut | Fate::Kill | Fate::Fence)));
         died && self.disk.lock().struck
@@ -371,12 +376,13 @@ impl World {
 
     fn judge(&mut self, found: &Found) -> Result<(), String> {
         let struck = self.disk.lock().struck;
-        // Two may take both legs of anything: a superblock's copies, the last frame and what proves it.
+        // Two faults can defeat any redundancy: both superblock copies, or the last frame and its
+        // proof.
         let many = self.faults + u32::from(struck) >= 2;
         let tolerance = if many {
             Tolerance::SinceSuperblock
         } else if struck && self.tolerance == Tolerance::Nothing {
-            Tolerance::LastFrame // A read failed or was stale in this very life.
+            Tolerance::LastFrame // A read failed or was stale in this incarnation.
         } else {
             self.tolerance
         };
@@ -402,7 +408,7 @@ impl World {
             Err(error @ ClaimError::NoSegment { .. }) if !self.wrong => {
                 return Err(format!("REFUSED: a claim: {error}"));
             }
-            Err(_) => return Ok(()), // Its fate, or a late claim of another: open again.
+            Err(_) => return Ok(()), // Injected fault or another owner's late claim: reopen.
         };
         lock(&self.oracle).settle(&found);
         if is_looked_up {
@@ -530,7 +536,7 @@ impl World {
         Ok(())
     }
 
-    /// Another thread appends and commits while a checkpoint is at one of its I/Os.
+    /// Simulates another thread that appends and commits during one of a checkpoint's I/Os.
     fn append_meanwhile(&mut self, log: &Arc<Log<Port>>) {
         let (other, oracle) = (Arc::downgrade(log), Arc::clone(&self.oracle));
         let count = if self.setting.beside {
@@ -565,7 +571,7 @@ impl World {
         let name = self.rng.pick(&["disk", "name", "address"]);
         if self.rng.one_in(5) {
             lock(&self.oracle).submit_object(name, None);
-            log.remove_object(name)?; // Perhaps it was not there, and nothing was written.
+            log.remove_object(name)?; // Writes nothing if the object does not exist.
             lock(&self.oracle).acknowledge_object(name);
             return Ok(());
         }
@@ -586,7 +592,7 @@ impl World {
         Ok(())
     }
 
-    /// The process is over; sometimes the power too.
+    /// Ends the owner's process, and sometimes cycles the power.
     fn end(&mut self, fate: Option<(u64, Fate)>) {
         let (struck, frame, off) = {
             let core = self.disk.lock();
@@ -602,7 +608,7 @@ impl World {
         self.disk.remember();
     }
 
-    /// What this fault of the disk excuses.
+    /// Sets how much data loss this disk fault excuses.
     fn allow(&mut self, fate: Fate, frame: bool) {
         match fate {
             Fate::Lost | Fate::StaleRead => {

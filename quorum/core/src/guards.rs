@@ -1,10 +1,10 @@
-//! Guards: the conditions that keep the rules of a design, each by name.
+//! Guards: named conditions that enforce the rules of a design.
 //!
-//! Each guard of a machine is consulted at exactly one place, so that a test can switch it off alone and demand that
-//! something fails: a guard whose removal nobody notices is either not tested or not needed. Shipped machines have all
-//! of them on.
+//! Each guard is checked in exactly one place, so that a test can disable it alone and require a
+//! failure. A guard whose removal goes unnoticed is either untested or unnecessary. All guards are
+//! enabled in production.
 
-/// Makes a machine's `Guard`, with each by its name, and its `Guards`, which tells which of them are on.
+/// Defines a machine's `Guard` enum and its `Guards` set of enabled guards.
 macro_rules! guards {
     ($($(#[doc = $doc:literal])* $name:ident,)*) => {
         /// One guard.
@@ -12,33 +12,33 @@ macro_rules! guards {
         pub enum Guard { $($(#[doc = $doc])* $name,)* }
 
         impl Guard {
-            /// All of them.
+            /// All guards.
             pub const ALL: &'static [Self] = &[$(Self::$name,)*];
 
-            /// The name, as it stands in the code.
+            /// Returns the variant's name.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$name => stringify!($name),)* }
             }
         }
 
-        /// Which guards are on.
+        /// The set of enabled guards.
         #[derive(Clone, Copy, PartialEq, Eq, Hash)]
         pub struct Guards {
             off: Option<Guard>,
         }
 
         impl Guards {
-            /// All on: what every shipped machine has.
+            /// All guards enabled, as in production.
             pub const ALL_ON: Self = Self { off: None };
 
-            /// All on but this one: for the test that each is noticed.
+            /// Disables only `guard`, to test that its absence is detected.
             #[must_use]
             pub const fn all_but(guard: Guard) -> Self {
                 Self { off: Some(guard) }
             }
 
-            /// Does this guard stand?
+            /// Returns whether `guard` is enabled.
             #[must_use]
             pub fn stands(self, guard: Guard) -> bool {
                 self.off != Some(guard)

@@ -1,9 +1,9 @@
-//! The parameters of a guest that the cluster interprets, and what nodes report about guests.
+//! The guest parameters that the cluster interprets, and what nodes report about guests.
 //!
 //! Invariants:
 //! * a running guest restarts exactly when its [`boot_digest`] changes;
 //! * only the node that has the assignment records a change of the running guest;
-//! * the cluster starts no guest while a node that is heard reports [`Notice::Foreign`] for it.
+//! * the cluster does not start a guest while a reachable node reports [`Notice::Foreign`] for it.
 
 use crate::migration::GUEST;
 use crate::wire;
@@ -11,14 +11,15 @@ use std::collections::BTreeMap;
 
 type Parameters = BTreeMap<String, String>;
 
-/// Given to a guest that was created at protocol level 3 or later. Older guests keep the rules for
-/// storage under which they were created.
+/// The parameter added to guests created at protocol level 3 or later. Older guests keep the
+/// storage rules under which they were created.
 pub const STRICT: &str = "qctl-strict";
-/// Given to a guest whose parameters have changed without a restart: the digest that still counts.
+/// The parameter that preserves the boot digest of a guest whose parameters changed without a
+/// restart.
 pub(crate) const BOOT: &str = "qctl-boot";
 /// The parameter that names the node whose libvirt had the guest before the cluster.
 pub const ORIGIN: &str = "origin";
-/// The parameter with the process of a running guest that is being handed over on [`ORIGIN`].
+/// The parameter that identifies the process of a running guest being adopted on [`ORIGIN`].
 pub const ADOPT: &str = "adopt";
 /// The parameter that names the images with the newest data, for the next boot.
 pub const BOOT_FROM: &str = "boot_from";
@@ -47,13 +48,13 @@ fn digest_of(parameters: &Parameters, counts: impl Fn(&str) -> bool) -> String {
     )
 }
 
-/// A checksum of the stored parameters, without those that the cluster adds.
+/// Returns a checksum of the stored parameters, excluding those that the cluster adds.
 #[must_use]
 pub fn digest(parameters: &Parameters) -> String {
     digest_of(parameters, |_| true)
 }
 
-/// A checksum of the stored parameters that a guest boots with.
+/// Returns a checksum of the stored parameters that a guest boots with.
 pub(crate) fn plain_boot_digest(parameters: &Parameters) -> String {
     digest_of(parameters, |name| {
         !LEVEL_THREE.contains(&name) && !WITHOUT_RESTART.contains(&name)
@@ -76,10 +77,10 @@ pub fn restarts(kind: &str, before: &Parameters, after: &Parameters) -> bool {
     before != after && (!is_guest || boot_digest(before) != boot_digest(after))
 }
 
-/// What a node has found out about the guest of a group.
+/// A node's finding about a group's guest.
 ///
-/// It travels as the reason why the node cannot run a group with the name [`Notice::key`]. No real
-/// group has such a name, so older programs ignore it.
+/// It is sent as the reason why the node cannot run a pseudo-group named [`Notice::key`]. No real
+/// group has such a name, so older versions ignore it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[non_exhaustive]
 pub enum Notice {
@@ -87,7 +88,7 @@ pub enum Notice {
     Foreign,
     /// Data is at risk, so the cluster is not healthy.
     Fault,
-    /// The operator should know this.
+    /// A condition that the operator should know about.
     Warning,
 }
 
@@ -100,13 +101,13 @@ impl Notice {
         }
     }
 
-    /// The name under which it is reported for this group.
+    /// Returns the name under which this notice is reported for `group`.
     #[must_use]
     pub fn key(self, group: &str) -> String {
         format!("{group}{}", self.suffix())
     }
 
-    /// The group that this name is about, if it is a key of this kind.
+    /// Returns the group that `key` refers to, if it is a key of this kind of notice.
     #[must_use]
     pub fn group_of(self, key: &str) -> Option<&str> {
         key.strip_suffix(self.suffix())

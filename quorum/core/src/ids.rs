@@ -1,15 +1,15 @@
-//! The names and numbers that every part of a cluster shares.
+//! Identifiers shared by all parts of a cluster.
 //!
-//! | what | numbered by | compared |
+//! | type | source | comparison |
 //! |---|---|---|
-//! | [`NodeNumber`] | the operator, or the database at a node's admission | for equality, and for whose turn it is |
-//! | [`ClusterId`] | 128 random bits, at the cluster's creation | before anything else is |
-//! | [`ClusterTag`] | a checksum over the cluster's name and times | in every key on the disk |
-//! | [`Life`] | 64 random bits, when a node's service starts | for equality |
-//! | [`Position`] | the owner, as it appends | by epoch, then by place |
-//! | [`DiskSince`] | the change that names the quorum disk | the later change counts |
-//! | [`RequestId`] | whoever asks | for equality |
-//! | [`Mode`] | the operator, or what the disk can do | it has two values |
+//! | [`NodeNumber`] | the operator, or the database at admission | equality, and turn order |
+//! | [`ClusterId`] | 128 random bits, at the cluster's creation | before anything else |
+//! | [`ClusterTag`] | a checksum of the cluster's name and times | in every key on the disk |
+//! | [`Life`] | 64 random bits, when a node's service starts | equality |
+//! | [`Position`] | the owner, as it appends | by epoch, then by index |
+//! | [`DiskSince`] | the change that names the quorum disk | the later change wins |
+//! | [`RequestId`] | the requester | equality |
+//! | [`Mode`] | the operator, or the disk's capabilities | one of two values |
 
 use crate::times::Times;
 use minicbor::{Decode, Encode};
@@ -20,12 +20,12 @@ use std::str::FromStr;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct NodeNumber(pub u8);
 
-/// A cluster, whatever its name: 128 random bits.
+/// Identifies a cluster independently of its name: 128 random bits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(transparent)]
 pub struct ClusterId(#[cbor(with = "minicbor::bytes")] pub [u8; 16]);
 
-/// As 32 hexadecimal digits.
+/// Formats the id as 32 hexadecimal digits.
 impl fmt::Display for ClusterId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:032x}", u128::from_be_bytes(self.0))
@@ -48,26 +48,27 @@ impl FromStr for ClusterId {
     }
 }
 
-/// 24 bits of a checksum over the cluster's name and the times in force.
+/// A 24-bit checksum of the cluster's name and timing parameters.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ClusterTag(u32);
 
-/// What a key of the disk has room for.
+/// Mask of the bits that fit into a reservation key.
 const TAG_BITS: u32 = 0x00ff_ffff;
 
 impl ClusterTag {
-    /// The tag of the cluster with this name, while these times are in force.
+    /// Computes the tag for a cluster name and its timing parameters.
     #[must_use]
     pub fn new(name: &str, times: &Times) -> Self {
         let mut checksum = crc32fast::Hasher::new();
         checksum.update(name.as_bytes());
-        checksum.update(&[0]); // ends the name: no name is a prefix of another with its times
+        checksum.update(&[0]); // Terminates the name, so that the input is unambiguous.
         checksum.update(&times.to_bytes());
         Self(checksum.finalize() & TAG_BITS)
     }
 
-    /// The tag of a cluster that has an id beside its name, as those of the cluster service have. No tag that [`Self::new`]
-    /// makes of a name is equal to it, but by chance: a lone arbiter and such a cluster are foreign to each other.
+    /// Computes the tag of a cluster that also has an id, as those of the cluster service do.
+    /// Barring collisions it differs from every tag of [`Self::new`], so a standalone arbiter and
+    /// such a cluster treat each other as foreign.
     #[must_use]
     pub fn with_id(name: &str, id: u128, times: &Times) -> Self {
         let mut checksum = crc32fast::Hasher::new();
@@ -78,27 +79,27 @@ impl ClusterTag {
         Self(checksum.finalize() & TAG_BITS)
     }
 
-    /// The tag with these 24 bits; higher bits are dropped.
+    /// Creates a tag from the low 24 bits.
     #[must_use]
     pub const fn from_bits(bits: u32) -> Self {
         Self(bits & TAG_BITS)
     }
 
-    /// The 24 bits.
+    /// Returns the tag's 24 bits.
     #[must_use]
     pub const fn bits(self) -> u32 {
         self.0
     }
 }
 
-/// As it stands in a key: six hexadecimal digits.
+/// Formats the tag as it appears in a key: six hexadecimal digits.
 impl fmt::Display for ClusterTag {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:06x}", self.0)
     }
 }
 
-/// Which protocol arbitrates.
+/// The arbitration protocol.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Mode {
     /// SCSI-3 persistent reservations (and NVMe reservations).
@@ -108,10 +109,10 @@ pub enum Mode {
 }
 
 impl Mode {
-    /// Both.
+    /// All modes.
     pub const ALL: [Self; 2] = [Self::Persistent, Self::Spc2];
 
-    /// As options, documents and the database have it.
+    /// Returns the name used in options, JSON documents and the database.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -120,38 +121,40 @@ impl Mode {
         }
     }
 
-    /// The mode with this name.
+    /// Parses a mode name.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|mode| mode.name() == name)
     }
 }
 
-/// A text that names no cluster id, position or request.
+/// An error from parsing a cluster id, position or request id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("not an id of this kind")]
 pub struct NotAnId;
 
-/// One start of a node's service: a random number that is drawn anew each time. A grant to an earlier life of a node
-/// says nothing to the present one, whose copy of the database may be older.
+/// An incarnation of a node's service: a random number chosen at each start. A grant to an earlier
+/// incarnation is not valid for the current one, whose replica may be older.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
 #[cbor(transparent)]
 pub struct Life(#[n(0)] pub u64);
 
-/// One node's time as the owner, numbered upwards. The log's own epochs count claims; these count owners that gave orders.
+/// The increasing number of a term of ownership. The log's own epochs count claims, whereas these
+/// count owners that have led the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Encode, Decode)]
 #[cbor(transparent)]
 pub struct Epoch(#[n(0)] pub u64);
 
 impl Epoch {
-    /// The epoch after this one.
+    /// Returns the next epoch.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0 + 1)
     }
 
-    /// The one before the next epoch that this claim of the log may begin. Sixteen claims in a row have epochs of their own: the
-    /// disk may have lost the last ones, and somebody who has them would take an epoch of the same number for his.
+    /// Returns the predecessor of the next epoch that this log claim may start. Any sixteen
+    /// consecutive claims get distinct epochs, because the disk may have lost the latest epochs,
+    /// and a node that has them would confuse a reused number with its own.
     pub(crate) const fn before_next_of(self, claim: u64) -> Self {
         Self(self.0 + claim.wrapping_sub(self.0 + 1) % 16)
     }
@@ -163,36 +166,38 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// Where a transaction stands in the one order of all: the place alone names nothing, since the places of records that no
-/// log kept are given again in the next epoch.
+/// A transaction's position in the total order. The index alone is ambiguous, because the next
+/// epoch reuses the indexes of records that no log kept.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
 pub struct Position {
-    /// Whose epoch it was written in.
+    /// The epoch in which the transaction was written.
     #[n(0)]
     pub epoch: Epoch,
-    /// Which transaction it is, counted from 1 over all epochs.
+    /// The transaction's log index, counted from 1 across all epochs.
     #[n(1)]
     pub place: u64,
 }
 
 impl Position {
-    /// No cluster gets to an epoch or a place above this. So whoever counts on never has to look whether there is a next one.
+    /// An upper bound on epochs and indexes that no cluster reaches, so increments need no overflow
+    /// check.
     pub const HIGHEST: u64 = 1 << 62;
 
-    /// Before the first transaction.
+    /// The position before the first transaction.
     pub const START: Self = Self {
         epoch: Epoch(0),
         place: 0,
     };
 }
 
-/// The change by which a database names its quorum disk. Of two disks that both have an owner, the one with the later change
-/// counts, whatever epochs their owners have begun.
+/// Identifies the change that set a database's quorum disk. If two disks both have an owner, the
+/// one with the later change wins, regardless of the owners' epochs.
 ///
-/// A recovery counts for more than any change that it does not know: it may begin with an old copy, whose epoch is low.
+/// A recovery outranks any change that it does not know about, because it may start from an old
+/// replica with a low epoch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Encode, Decode)]
 pub struct DiskSince {
-    /// When a person last began a new log, in milliseconds since 1970.
+    /// When an operator last started a new log, in milliseconds since 1970.
     #[n(0)]
     pub recovered_ms: u64,
     /// The position of the change; [`Position::START`] for the disk of the cluster's creation.
@@ -200,7 +205,7 @@ pub struct DiskSince {
     pub position: Position,
 }
 
-/// As people type it: the epoch, a full stop, the place.
+/// Formats the position as users type it: `EPOCH.INDEX`.
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}", self.epoch, self.place)
@@ -229,11 +234,11 @@ impl FromStr for Position {
     }
 }
 
-/// One request, however often it is sent: the position that its sender knew when it first asked, and 128 random bits.
-/// The position tells whether the answer may have been forgotten since.
+/// Identifies a request across retries: the sender's position at the first attempt, and 128 random
+/// bits. The position determines whether the reply may have been evicted since.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct RequestId {
-    /// What the sender knew when it first asked.
+    /// The sender's position at the first attempt.
     #[n(0)]
     pub known: Position,
     /// Random bits.
@@ -241,7 +246,8 @@ pub struct RequestId {
     pub random: [u8; 16],
 }
 
-/// As people and programs repeat it: the position, a hyphen, 32 hexadecimal digits.
+/// Formats the id as clients pass it when retrying: the position, a hyphen and 32 hexadecimal
+/// digits.
 impl fmt::Display for RequestId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.known, ClusterId(self.random))
@@ -266,7 +272,7 @@ impl FromStr for RequestId {
     }
 }
 
-/// Bytes of a node's number in messages and records.
+/// The encoding of a node number in messages and records.
 impl<C> Encode<C> for NodeNumber {
     fn encode<W: minicbor::encode::Write>(
         &self,

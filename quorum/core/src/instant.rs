@@ -1,10 +1,10 @@
-//! Points in time, as the driver's clock tells them.
+//! Points in time on the driver's clock.
 
 use std::fmt;
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
-/// A point on the driver's clock (CLOCK_BOOTTIME in life, the virtual clock in simulation).
+/// A point on the driver's clock: CLOCK_BOOTTIME in production, the virtual clock in simulation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Instant(Duration);
 
@@ -12,19 +12,19 @@ impl Instant {
     /// The clock's zero.
     pub const ZERO: Self = Self(Duration::ZERO);
 
-    /// The point this long after the clock's zero.
+    /// Returns the instant `elapsed` after the clock's zero.
     #[must_use]
     pub const fn since_zero(elapsed: Duration) -> Self {
         Self(elapsed)
     }
 
-    /// How long after the clock's zero it is.
+    /// Returns the time since the clock's zero.
     #[must_use]
     pub const fn elapsed_since_zero(self) -> Duration {
         self.0
     }
 
-    /// How long after `earlier` it is; zero when it is before.
+    /// Returns the time since `earlier`, or zero if `earlier` is later.
     #[must_use]
     pub const fn saturating_since(self, earlier: Self) -> Duration {
         self.0.saturating_sub(earlier.0)
@@ -40,7 +40,7 @@ impl Add<Duration> for Instant {
 
 impl Sub<Duration> for Instant {
     type Output = Self;
-    /// Clamped at the clock's zero.
+    /// Saturates at the clock's zero.
     fn sub(self, span: Duration) -> Self {
         Self(self.0.saturating_sub(span))
     }

@@ -2,22 +2,21 @@
 //!
 //! Every program has a level, and sends it with each datagram. The cluster's level is in the
 //! database. A rule that an older program would misunderstand applies only from the level that
-//! introduces it, and an operator raises the cluster's level once every machine has the new one.
+//! introduces it, and an operator raises the cluster's level once every machine supports it.
 //!
-//! | level | first version | what it adds |
-//! |---|---|---|
-//! | 1 | 0.1.1 | |
-//! | 2 | 0.1.3 | nodes report their level and version |
-//! | 3 | 0.1.3 | the record of a replicated group has marks; restores, refills and modes of replication; definitions of guests change without a restart |
+//! * Level 1 (since 0.1.1): the base protocol.
+//! * Level 2 (since 0.1.3): nodes report their level and version.
+//! * Level 3 (since 0.1.3): marks in the record of a replicated group; restores, refills and
+//!   replication modes; changing a guest's definition without a restart.
 //!
 //! Invariants:
-//! * the cluster's level never falls;
+//! * the cluster's level never decreases;
 //! * nodes ignore the datagrams of a program below the cluster's level, so it gets no lease;
 //! * a program below the cluster's level gives up the quorum disk as soon as it has read the log.
 //!
-//! Programs of level 1 do not read the level. To keep them out, the record that leaves level 1
-//! puts [`FINGERPRINT_PREFIX`] before every node's fingerprint. Such a program then does not find
-//! its own key in the database, and acts like an evicted node.
+//! Programs of level 1 do not read the level. To keep them out, the record that leaves level 1 puts
+//! [`FINGERPRINT_PREFIX`] before every node's fingerprint. Such a program then does not find its
+//! own key in the database, and acts like an evicted node.
 
 use crate::change::code;
 use crate::database::Refusal;
@@ -25,7 +24,7 @@ use crate::views::Cluster;
 use minicbor::{Decode, Encode};
 use std::fmt;
 
-/// What precedes each stored fingerprint above level 1.
+/// The prefix of each stored fingerprint above level 1.
 pub const FINGERPRINT_PREFIX: &str = "level2:";
 
 /// A protocol level.
@@ -34,7 +33,7 @@ pub const FINGERPRINT_PREFIX: &str = "level2:";
 pub struct Level(#[n(0)] u32);
 
 impl Level {
-    /// The level of every program that reports none.
+    /// The level assumed for a program that does not report one.
     pub const ONE: Self = Self(1);
     /// The first level that programs report.
     pub const TWO: Self = Self(2);
@@ -94,7 +93,7 @@ impl Cluster {
     }
 }
 
-/// A stored fingerprint without its [prefix](FINGERPRINT_PREFIX).
+/// Strips the [prefix](FINGERPRINT_PREFIX) from a stored fingerprint.
 #[must_use]
 pub fn plain_fingerprint(stored: &str) -> &str {
     stored.strip_prefix(FINGERPRINT_PREFIX).unwrap_or(stored)

@@ -1,6 +1,7 @@
-//! The decisions of the cluster service, as pure machines.
+//! The decision logic of the cluster service, as pure state machines.
 //!
-//! Every machine is a [`Machine`], and driven the same way (one change, one full drain, one wait):
+//! Every machine implements [`Machine`] and is driven the same way: handle one input, drain all
+//! outputs, then wait.
 //!
 //! ```text
 //! loop {
@@ -10,8 +11,9 @@
 //! }
 //! ```
 //!
-//! Time is an argument. No machine reads a clock, a file, a socket, a random source or the order of a
-//! hash map; the same inputs give the same outputs, so the shipped code is the simulated code.
+//! Time is an argument. No machine depends on a clock, a file, a socket, a random source or the
+//! order of a hash map. The same inputs give the same outputs, so the simulator runs the production
+//! code.
 
 pub mod arbitration;
 pub mod change;

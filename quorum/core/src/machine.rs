@@ -1,28 +1,28 @@
-//! What every machine of this crate is: decisions without a world.
+//! The trait shared by this crate's I/O-free state machines.
 
 use crate::Instant;
 use crate::arbitration::{self, Arbitration};
 
-/// A machine: it is told what has come and what time it is, and leaves what is to be done as values.
+/// A state machine that takes inputs and the current time, and returns actions as values.
 ///
-/// Whoever drives one keeps to one order: one change, one full drain, one wait. The outputs of a drain are carried out in
-/// their order, and before the next change.
+/// A driver handles one input, drains all outputs, and then waits. It must carry out the outputs in
+/// order and before the next input.
 pub trait Machine {
-    /// What may come.
+    /// The events that the machine handles.
     type Input;
-    /// What may be to be done.
+    /// The actions that the machine requests.
     type Output;
 
-    /// One change; then [drain](Self::drain).
+    /// Handles one input. Call [`drain`](Self::drain) afterwards.
     fn handle(&mut self, now: Instant, input: Self::Input);
 
-    /// What is to be done next; `None` when all is.
+    /// Returns the next output, or `None` if there is none.
     fn poll_output(&mut self) -> Option<Self::Output>;
 
-    /// When the time alone brings a change, if nothing else comes before.
+    /// Returns when the next timer expires, unless another input arrives first.
     fn next_deadline(&self) -> Option<Instant>;
 
-    /// All that is to be done, in order.
+    /// Drains all pending outputs, in order.
     fn drain(&mut self) -> impl Iterator<Item = Self::Output>
     where
         Self: Sized,

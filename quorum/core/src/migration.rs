@@ -1,21 +1,25 @@
-//! Live migration of a guest: its stages in the log, the steps that the two nodes run, and what those report.
+//! Live migration of a guest: its stages in the log, the steps that the two nodes run, and their
+//! results.
 //!
 //! ```text
 //!            both ready         only the guest runs        left
-//!   check ──────────────► quiet ──────────────────► copy ────────► switched ──online──► (over)
+//!   check ──────────────► quiet ──────────────────► copy ────────► switched ──online──► (done)
 //!     │ refused             │                        │  └─ cancel ─┘
-//!     ▼                     ▼                  runs, lost │ stands
+//!     ▼                     ▼                  runs, lost │ stands (paused)
 //!   stays ◄─────────────────┴─────────────────────────────┴──► resume ──► stays
 //! ```
 //!
-//! Each stage is one record. A node runs its steps as the resources of a *side*, a group that exists only on that node and only
-//! while the migration does. A step therefore starts under a lease, is frozen without one, and outlives a restart of the service.
+//! Each stage is one record. A node runs its steps as the resources of a *migration endpoint*, a
+//! group that exists only on that node and only during the migration. A step therefore starts under
+//! a lease, is frozen without one, and survives a restart of the service.
 //!
 //! Invariants:
-//! * the copy arrives paused, and continues only under the assignment that "switched" makes;
-//! * once the source may have begun, only its verdict or the end of its lease ends the migration;
-//! * from then on the source does not start the guest, even if it finds none;
-//! * a verdict counts only for the migration that it names.
+//! * the copy arrives paused, and resumes only under the assignment that the "switched" stage
+//!   creates;
+//! * once the source may have started copying, only its verdict or the expiry of its lease ends the
+//!   migration;
+//! * from then on the source does not start the guest, even if it finds none running;
+//! * a verdict is valid only for the migration that it names.
 
 use crate::ids::Position;
 use std::fmt;
@@ -28,24 +32,24 @@ pub const CONTINUES: &str = "qctl-continues";
 pub const ASSIGNMENT: &str = "qctl-assignment";
 /// The parameter of a step that names the target.
 pub const TARGET: &str = "qctl-target";
-/// The parameter of a step that has the address of the target.
+/// The parameter of a step that holds the target's address.
 pub const ADDRESS: &str = "qctl-address";
 
-/// A migration that the log has not ended yet.
+/// A migration that is in progress according to the log.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub struct Migration {
-    /// The record that opened it, which is also its identity.
+    /// The position of the record that started the migration, which also identifies it.
     pub since: Position,
     /// The target.
     pub to: String,
-    /// How far it is.
+    /// The current stage.
     pub stage: Stage,
-    /// When it was opened, in milliseconds since 1970.
+    /// The start time, in milliseconds since 1970.
     pub at_ms: u64,
 }
 
-/// How far a migration is.
+/// The stage of a migration.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum Stage {
@@ -55,7 +59,7 @@ pub enum Stage {
     Quiet,
     /// The source copies the guest.
     Copy,
-    /// The source is to abort the copy. Its verdict still decides.
+    /// The source should abort the copy. Its verdict still decides the outcome.
     Cancel,
     /// The guest stays, and the source resumes it.
     Resume,
@@ -74,13 +78,13 @@ impl Stage {
         Self::Switched,
     ];
 
-    /// Its word in the database.
+    /// Returns the stage's name in the database.
     #[must_use]
     pub const fn word(self) -> &'static str {
         Self::WORDS[self as usize]
     }
 
-    /// The stage with this word.
+    /// Parses a stage name.
     #[must_use]
     pub fn of(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|stage| stage.word() == word)
@@ -106,16 +110,16 @@ impl Stage {
     }
 }
 
-/// One thing that a node does for a migration. It is online when it has a [`Verdict`].
+/// A task that a node performs for a migration. Its resource is online once it has a [`Verdict`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Step {
     /// The target checks itself, and keeps the copy until the migration ends.
     Receive,
-    /// The source checks the guest and the way to the target.
+    /// The source checks the guest and the connection to the target.
     Check,
     /// The source confirms that it has applied the stage in which other resources stop.
     Quiet,
-    /// The source copies the guest, once, and waits until libvirt has ended that.
+    /// The source copies the guest once, and waits for libvirt to finish.
     Send,
     /// The source makes [`Self::Send`] abort.
     Cancel,
@@ -133,13 +137,13 @@ impl Step {
         Self::Resume,
     ];
 
-    /// Its name as a resource of its side.
+    /// Returns the step's resource name in its migration endpoint.
     #[must_use]
     pub const fn name(self) -> &'static str {
         ["receive", "check", "quiet", "send", "cancel", "resume"][self as usize]
     }
 
-    /// The step with this name.
+    /// Parses a step name.
     #[must_use]
     pub fn of(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|step| step.name() == name)
@@ -149,44 +153,45 @@ impl Step {
 const SOURCE_SIDE: &str = "+out";
 const TARGET_SIDE: &str = "+in";
 
-/// The name of a group's side on the source. No group can have such a name.
+/// Returns the name of a group's migration endpoint on the source. No real group can have such a
+/// name.
 #[must_use]
 pub fn source_side(group: &str) -> String {
     format!("{group}{SOURCE_SIDE}")
 }
 
-/// The name of its side on the target.
+/// Returns the name of a group's migration endpoint on the target.
 #[must_use]
 pub fn target_side(group: &str) -> String {
     format!("{group}{TARGET_SIDE}")
 }
 
-/// The group of which this is a side, if it is one.
+/// Returns the group that `name` is a migration endpoint of, if any.
 #[must_use]
 pub fn group_of_side(name: &str) -> Option<&str> {
     name.strip_suffix(SOURCE_SIDE)
         .or_else(|| name.strip_suffix(TARGET_SIDE))
 }
 
-/// The result of a step. It travels as the status text of that resource.
+/// The result of a step, reported as its resource's status text.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Verdict {
-    /// Nothing speaks against the migration.
+    /// The migration's checks passed.
     Ready,
     /// The guest cannot move, for this reason.
     Refused(String),
-    /// libvirt has ended the migration for this reason, and the guest runs on the source.
+    /// libvirt ended the migration for this reason, and the guest is running on the source.
     Runs(String),
-    /// The same, and the guest is paused there.
+    /// libvirt ended the migration for this reason, and the guest is paused on the source.
     Stands(String),
     /// libvirt has reported success, and the guest is gone from the source.
     Left,
-    /// The source has no guest, and does not know that it has left.
+    /// The guest is gone from the source, but is not known to have migrated.
     Lost,
 }
 
 impl Verdict {
-    /// The verdict in this text. Progress is none.
+    /// Parses a status text. Returns `None` for a progress message.
     #[must_use]
     pub fn of(text: &str) -> Option<Self> {
         let (word, why) = text.split_once(':').unwrap_or((text, ""));
@@ -216,15 +221,15 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// A verdict, as the owner has it.
+/// A step's verdict, as reported to the owner.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct StepSeen {
-    /// The migration that it is about.
+    /// The migration that the step belongs to.
     pub migration: Position,
     /// The step.
     pub step: Step,
-    /// Its result.
+    /// The step's result.
     pub verdict: Verdict,
-    /// In the same report the group has at most one resource on that node.
+    /// Whether the same report shows at most one resource of the group on that node.
     pub is_alone: bool,
 }

@@ -1,10 +1,11 @@
-//! A sorted map whose copies cost next to nothing: they share everything that has not changed since.
+//! A copy-on-write sorted map. Clones are cheap because they share all unchanged data.
 //!
 //! ```text
-//!   map ──► leaves in order ──► entries in order       a copy points to the same leaves, and a change copies one of them
+//!   map ──► sorted leaves ──► sorted entries
 //! ```
 //!
-//! So whoever looks at a large database gets a copy of it, and the machine that decides goes on.
+//! A clone points to the same leaves, and a change copies one leaf. A reader can therefore take a
+//! snapshot of a large database without blocking the state machine.
 
 use minicbor::{Decode, Decoder, Encode, Encoder};
 use std::borrow::Borrow;
@@ -17,15 +18,17 @@ use std::ops::Index;
 use std::slice;
 use std::sync::Arc;
 
-/// A leaf with more entries is cut in two. One with fewer than a quarter of them joins its neighbour.
+/// Maximum number of entries in a leaf. A larger leaf is split, and one below a quarter of this
+/// size is merged with its neighbour.
 const LEAF_MAX: usize = 64;
 
-/// The key stands in the leaf, so that a search follows no pointer to it.
+/// A key and its value. The key is stored inline so that a search follows no pointer.
 type Entry<K, V> = (K, Arc<V>);
 
 #[derive(Clone)]
 struct Leaf<K, E> {
-    /// No key of this leaf is before it, and every key of an earlier one is. That of the first leaf means nothing.
+    /// Lower bound of this leaf's keys. All keys of earlier leaves are smaller. Unused in the first
+    /// leaf.
     from: K,
     /// Never empty.
     entries: Arc<Vec<E>>,
@@ -42,7 +45,7 @@ impl<K: Clone, V> Leaf<K, Entry<K, V>> {
 
 type LeafOf<K, V> = Leaf<K, Entry<K, V>>;
 
-/// A sorted map. A clone of it is made at once, however large it is.
+/// A sorted map that is cloned in constant time.
 pub struct SharedMap<K, V> {
     leaves: Arc<Vec<LeafOf<K, V>>>,
     len: usize,
@@ -52,41 +55,42 @@ type Leaves<'a, K, V> = slice::Iter<'a, LeafOf<K, V>>;
 type Entries<'a, K, V> = slice::Iter<'a, Entry<K, V>>;
 type EntriesOf<'a, K, V> = fn(&'a LeafOf<K, V>) -> Entries<'a, K, V>;
 
-/// The entries of a map in order.
+/// An iterator over a map's entries in key order.
 pub struct Iter<'a, K, V>(FlatMap<Leaves<'a, K, V>, Entries<'a, K, V>, EntriesOf<'a, K, V>>);
 
 impl<K, V> SharedMap<K, V> {
-    /// How many entries there are.
+    /// Returns the number of entries.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.len
     }
 
-    /// Is there none?
+    /// Returns whether the map is empty.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// All entries in the order of their keys.
+    /// Iterates over the entries in key order.
     #[must_use]
     pub fn iter(&self) -> Iter<'_, K, V> {
         Iter(self.leaves.iter().flat_map(|leaf| leaf.entries.iter()))
     }
 
-    /// All keys in order.
+    /// Iterates over the keys in order.
     pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> + Clone {
         self.iter().map(|(key, _)| key)
     }
 
-    /// All values in the order of their keys.
+    /// Iterates over the values in key order.
     pub fn values(&self) -> impl DoubleEndedIterator<Item = &V> + Clone {
         self.iter().map(|(_, value)| value)
     }
 }
 
 impl<K: Ord, V> SharedMap<K, V> {
-    /// The last leaf that begins at this key or before it; the first one for a key before all.
+    /// Returns the index of the last leaf that starts at or before `key`, or 0 if there is no such
+    /// leaf.
     fn leaf_of<Q: Ord + ?Sized>(&self, key: &Q) -> usize
     where
         K: Borrow<Q>,
@@ -95,7 +99,7 @@ impl<K: Ord, V> SharedMap<K, V> {
         later.partition_point(|leaf| leaf.from.borrow() <= key)
     }
 
-    /// The value at this key.
+    /// Returns the value for `key`.
     #[must_use]
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
@@ -106,7 +110,7 @@ impl<K: Ord, V> SharedMap<K, V> {
         found.ok().map(|at| &*leaf[at].1)
     }
 
-    /// Is there a value at this key?
+    /// Returns whether the map has a value for `key`.
     #[must_use]
     pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
     where
@@ -115,7 +119,7 @@ impl<K: Ord, V> SharedMap<K, V> {
         self.get(key).is_some()
     }
 
-    /// The entries from this key on.
+    /// Iterates over the entries whose key is `key` or greater.
     pub fn from_key<'a, Q: Ord + ?Sized>(
         &'a self,
         key: &Q,
@@ -133,7 +137,7 @@ impl<K: Ord, V> SharedMap<K, V> {
 }
 
 impl<K: Ord + Clone, V> SharedMap<K, V> {
-    /// This value stands at this key. What stood there before comes back.
+    /// Sets the value for `key`, and returns the previous value.
     pub fn insert(&mut self, key: K, value: V) -> Option<Arc<V>> {
         let at = self.leaf_of(&key);
         let value = Arc::new(value);
@@ -158,7 +162,7 @@ impl<K: Ord + Clone, V> SharedMap<K, V> {
         }
     }
 
-    /// Nothing stands at this key. What stood there before comes back.
+    /// Removes `key`, and returns its value.
     pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<Arc<V>>
     where
         K: Borrow<Q>,
@@ -186,7 +190,8 @@ impl<K: Ord + Clone, V> SharedMap<K, V> {
 }
 
 impl<K: Ord, V> SharedMap<K, V> {
-    /// The keys that were set or removed since this was a copy of that map, in order. What both share is passed over.
+    /// Returns, in order, the keys that were set or removed since this map was cloned from
+    /// `before`. Shared leaves are skipped.
     #[must_use]
     pub fn changed_since<'a>(&'a self, before: &'a Self) -> Vec<&'a K> {
         let mut changed = Vec::new();
@@ -221,11 +226,11 @@ impl<K: Ord, V> SharedMap<K, V> {
     }
 }
 
-/// A place in a map.
+/// A position in a map.
 struct Cursor<'a, K, V> {
-    /// From the present one on.
+    /// The remaining leaves, starting with the current one.
     leaves: &'a [LeafOf<K, V>],
-    /// In the first of them.
+    /// The index within the current leaf.
     at: usize,
 }
 
@@ -293,7 +298,7 @@ impl<'a, K, V> IntoIterator for &'a SharedMap<K, V> {
     }
 }
 
-/// Copies of all entries.
+/// Yields clones of all entries.
 impl<K: Clone, V: Clone> IntoIterator for SharedMap<K, V> {
     type Item = (K, V);
     type IntoIter = std::vec::IntoIter<(K, V)>;
@@ -305,7 +310,7 @@ impl<K: Clone, V: Clone> IntoIterator for SharedMap<K, V> {
 }
 
 /// # Panics
-/// When nothing stands at this key.
+/// If the key is not in the map.
 impl<K: Ord + Borrow<Q>, V, Q: Ord + ?Sized> Index<&Q> for SharedMap<K, V> {
     type Output = V;
 
@@ -354,7 +359,7 @@ impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for SharedMap<K, V> {
     }
 }
 
-/// As a plain map.
+/// Encodes as a plain map.
 impl<C, K: Encode<C>, V: Encode<C>> Encode<C> for SharedMap<K, V> {
     fn encode<W: minicbor::encode::Write>(
         &self,

@@ -1,11 +1,11 @@
-//! Values as bytes, for the log, the files and the messages of a cluster.
+//! Encodes values for a cluster's log, files and messages.
 
 use minicbor::Encode;
 
-/// The value as bytes.
+/// Encodes a value as CBOR.
 ///
 /// # Panics
-/// Never: a vector takes every byte, and no encoding of ours has an error of its own.
+/// Never: writing to a vector cannot fail, and our encoders return no errors of their own.
 #[must_use]
 pub fn to_bytes<T: Encode<()>>(value: &T) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(USUAL);
@@ -13,13 +13,13 @@ pub fn to_bytes<T: Encode<()>>(value: &T) -> Vec<u8> {
     bytes
 }
 
-/// Appends the value as bytes.
+/// Appends the encoding of `value` to `bytes`.
 ///
 /// # Panics
-/// Never, as [`to_bytes`].
+/// Never; see [`to_bytes`].
 pub(crate) fn append<T: Encode<()>>(bytes: &mut Vec<u8>, value: &T) {
     minicbor::encode(value, bytes).expect("a vector takes every byte");
 }
 
-/// Most records and messages are shorter.
+/// Initial buffer size in bytes, enough for most records and messages.
 const USUAL: usize = 512;

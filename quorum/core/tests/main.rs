@@ -1,4 +1,4 @@
-//! The scripts and properties of the state machines, as one program.
+//! The script and property tests of the state machines, built as one binary.
 
 mod arbitration;
 mod membership;

@@ -1,10 +1,13 @@
-//! The solver of times: scripts under `testscripts/times`, and what holds for every demand.
+//! Tests of the timing solver: the scripts in `testscripts/times`, and properties that hold for
+//! every demand.
 //!
 //! ```text
-//! solve takeover=D [mode=spc2] [round-trip=D] [lateness=D] [recovery=D] [stop=D] [drift=PPM] [nodes=N]
-//! profile NAME [mode=spc2]                          a named set, its inequalities and their slack
-//! cluster NAME [mode=spc2]                          the times of a cluster by this profile
-//! admit NAME [mode=spc2] round-trip=D lateness=D    may a node with these figures live by it?
+//! solve takeover=D [mode=spc2] [round-trip=D] [lateness=D] [recovery=D] [stop=D]
+//!       [drift=PPM] [nodes=N]
+//! profile NAME [mode=spc2]     prints a profile, its inequalities and their slack
+//! cluster NAME [mode=spc2]     prints the cluster timings of a profile
+//! admit NAME [mode=spc2] round-trip=D lateness=D
+//!                              checks whether a node with these figures may use the profile
 //! ```
 
 use goldenscript::{Argument, Command, Context};
@@ -216,7 +219,8 @@ prop_compose! {
     }
 }
 
-/// The same demand with the figure that stands in the way at what would do, and a microsecond above it.
+/// Returns two variants of `demand`: one with the offending value at its limit, and one a
+/// microsecond above the limit.
 fn around(demand: Demand, why: &Unsolvable) -> Option<[Demand; 2]> {
     let us = Duration::from_micros(1);
     let (at_most, with): (Duration, &dyn Fn(Duration) -> Demand) = match why {

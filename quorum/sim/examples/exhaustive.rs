@@ -1,8 +1,13 @@
-//! Exhausts the small worlds of arbitration, one after the other, and prints how many states each has.
+//! Model-checks small arbitration worlds in turn, and prints the number of states in each.
 //!
-//! `cargo run --release --package quorum-sim --example exhaustive [-- LARGEST [pr|scsi2 NODES FAULTS KEYS]]`: worlds of up to so
-//! many states are exhausted; of a larger one that many are searched, breadth first, and the depth is printed. One
-//! world alone, when it is named.
+//! ```sh
+//! cargo run --release --package quorum-sim --example exhaustive \
+//!     [-- LARGEST [pr|scsi2 NODES FAULTS KEYS]]
+//! ```
+//!
+//! Worlds of up to `LARGEST` states are explored completely. In a larger world, that many states
+//! are searched breadth first and the depth is printed. The remaining arguments select a single
+//! world.
 
 #![expect(clippy::print_stdout, reason = "its result is what it prints")]
 #![expect(
@@ -72,7 +77,7 @@ fn search(scope: Scope, largest: usize) -> bool {
     let states = checker.unique_state_count();
     let discoveries = checker.discoveries();
     let holds = discoveries.keys().all(|name| !name.starts_with('S'));
-    // It ends with the first that does not hold.
+    // The search stops at the first violated property.
     let exhausted = checker.state_count() < largest && holds;
     println!(
         "{:?}: {} nodes, {} faults, {} keys: {} states{}, depth {}, {:.0} s",

@@ -1,7 +1,12 @@
-//! Looks for a world in which a checker misses a guard that is off: `tests/guards.rs` names the ones that were found.
+//! Searches for worlds in which a checker detects a disabled guard. `tests/guards.rs` lists the
+//! results.
 //!
-//! `cargo run --release --package quorum-sim --example guards -- [GUARD|all] [WORLDS]`: prints for each guard the first seed
-//! of its protocol whose world breaks a property without it, and holds with it.
+//! ```sh
+//! cargo run --release --package quorum-sim --example guards -- [GUARD|all] [WORLDS]
+//! ```
+//!
+//! For each guard, prints the first seed whose world, under the guard's protocol, violates a
+//! property without the guard and none with it.
 
 #![expect(clippy::print_stdout, reason = "its result is what it prints")]
 

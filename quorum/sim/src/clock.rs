@@ -1,24 +1,25 @@
-//! The clock of one node: it runs a little too fast or too slow, began at its own point, and may stand still
-//! while the world goes on (a hypervisor that stops the guest and its clock).
+//! A node's simulated clock. It has its own drift and offset, and can stop while world time
+//! continues, as when a hypervisor suspends a guest.
 
 use quorum_core::Instant;
 use std::time::Duration;
 
-/// A node's clock, told by the world's.
+/// A node's clock, as a function of world time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Clock {
-    /// How much too fast it runs, in parts per million.
+    /// The drift in parts per million. Positive values run fast.
     rate_ppm: i32,
-    /// What it showed when the world began.
+    /// The reading at world time zero.
     offset: Duration,
-    /// How long it has stood still so far.
+    /// Total time spent stopped.
     stood: Duration,
-    /// It stands since then.
+    /// The world time at which the clock stopped, or `None` while it runs.
     stands_since: Option<Instant>,
 }
 
 impl Clock {
-    /// A clock that runs this much too fast (negative: too slow) and showed `offset` when the world began.
+    /// Creates a clock that runs fast by `rate_ppm` (slow if negative) and reads `offset` at world
+    /// time zero.
     #[must_use]
     pub const fn new(rate_ppm: i32, offset: Duration) -> Self {
         Self {
@@ -29,7 +30,7 @@ impl Clock {
         }
     }
 
-    /// What it shows.
+    /// Converts world time to local time.
     #[must_use]
     pub fn shows(&self, world: Instant) -> Instant {
         let until = self.stands_since.unwrap_or(world).min(world);
@@ -37,7 +38,8 @@ impl Clock {
         Instant::since_zero(self.offset + self.by_clock(ran))
     }
 
-    /// The first point of the world at which it shows this, if it does not stand again before.
+    /// Returns the earliest world time at which the clock reads `shown`, assuming that it does not
+    /// stop again.
     #[must_use]
     pub fn when(&self, shown: Instant) -> Instant {
         let ran = shown.elapsed_since_zero().saturating_sub(self.offset);
@@ -53,19 +55,19 @@ impl Clock {
         Instant::since_zero(world + self.stood)
     }
 
-    /// Stands still from now on.
+    /// Stops the clock.
     pub fn stop(&mut self, world: Instant) {
         self.stands_since.get_or_insert(world);
     }
 
-    /// Runs again.
+    /// Resumes the clock.
     pub fn go_on(&mut self, world: Instant) {
         if let Some(since) = self.stands_since.take() {
             self.stood += world.saturating_since(since);
         }
     }
 
-    /// Does it run?
+    /// Returns whether the clock is running.
     #[must_use]
     pub const fn runs(&self) -> bool {
         self.stands_since.is_none()

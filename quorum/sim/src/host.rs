@@ -1,36 +1,37 @@
-//! A host of a simulated world: the machine that it runs, whether it lives, runs, or is late, and its clock.
+//! A simulated host: its state machine, its clock, and whether it is dead, paused or late.
 //!
-//! The world decides what befalls a host, and tells its machine of it in the words of that machine. This file keeps what is
-//! the same for every machine: a paused host is given what has arrived when it goes on, and what was meant for a dead
-//! process finds nobody.
+//! Each world decides which faults hit a host, and translates them into its machine's inputs. This
+//! module has the common behaviour: a paused host receives its queued inputs when it resumes, and
+//! inputs for a dead process are dropped.
 
 use crate::clock::Clock;
 use quorum_core::{Instant, Machine};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// One host, and the process of it that runs a machine.
+/// A host, and its process that runs a state machine.
 #[derive(Clone, Debug)]
 pub struct Host<M: Machine> {
-    /// The machine; none while the process is dead.
+    /// The machine, or `None` while the process is dead.
     pub machine: Option<M>,
-    /// Its clock, which every deadline of its machine is told by.
+    /// The local clock, to which all of the machine's deadlines refer.
     pub clock: Clock,
-    /// It does nothing, and what comes is kept for later.
+    /// Whether the process is paused, so that its inputs are queued.
     pub paused: bool,
-    /// How late its timers come.
+    /// How late the host's timers fire.
     pub late: Duration,
-    /// How many processes of it have died: a message carries the number of the process that it is meant for.
+    /// Number of processes that have died on this host. Messages carry this number to identify
+    /// their recipient.
     pub(crate) life: u32,
-    /// Its next timer, in the world's time, without lateness.
+    /// The world time of the next timer, excluding lateness.
     pub(crate) timer: Option<Instant>,
-    /// How often it was paused, so that the end of one pause does not end another.
+    /// Number of pauses so far, which prevents the end of one pause from ending a later one.
     pub(crate) pauses: u32,
     inbox: VecDeque<M::Input>,
 }
 
 impl<M: Machine> Host<M> {
-    /// A host on which nothing runs yet.
+    /// Creates a host with no running process.
     #[must_use]
     pub fn new(clock: Clock) -> Self {
         Self {
@@ -45,7 +46,7 @@ impl<M: Machine> Host<M> {
         }
     }
 
-    /// The process is gone, at once, and with it what had arrived.
+    /// Kills the process immediately, and discards its queued inputs.
     pub fn die(&mut self, now: Instant) {
         self.machine = None;
         self.timer = None;
@@ -56,26 +57,27 @@ impl<M: Machine> Host<M> {
         self.inbox.clear();
     }
 
-    /// Is the process there, and does it run?
+    /// Returns whether the process is alive and not paused.
     #[must_use]
     pub const fn runs(&self) -> bool {
         self.machine.is_some() && !self.paused
     }
 
-    /// It does nothing from now on. The number of this pause.
+    /// Pauses the process, and returns the number of this pause.
     pub const fn pause(&mut self) -> u32 {
         self.paused = true;
         self.pauses += 1;
         self.pauses
     }
 
-    /// It does nothing from now on, and its clock stands still with it. The number of this pause.
+    /// Pauses the process and stops its clock. Returns the number of this pause.
     pub fn stand_still(&mut self, now: Instant) -> u32 {
         self.clock.stop(now);
         self.pause()
     }
 
-    /// It goes on. What has arrived meanwhile, in its order; what was due while its clock stood is due that much later.
+    /// Resumes the process, and returns its queued inputs in order. Timers are postponed by the
+    /// time that the clock was stopped.
     pub fn go_on(&mut self, now: Instant) -> VecDeque<M::Input> {
         self.paused = false;
         if !self.clock.runs() {
@@ -85,7 +87,7 @@ impl<M: Machine> Host<M> {
         std::mem::take(&mut self.inbox)
     }
 
-    /// Something arrives: given back when the machine can take it now, kept while the host is paused.
+    /// Returns `input` if the machine can handle it now, or queues it while the host is paused.
     pub fn receive(&mut self, input: M::Input) -> Option<M::Input> {
         if self.paused {
             self.inbox.push_back(input);
@@ -94,7 +96,8 @@ impl<M: Machine> Host<M> {
         Some(input)
     }
 
-    /// One change and one full drain, by its own clock; nothing while it is dead.
+    /// Passes one input to the machine at local time, and drains all outputs. Does nothing if the
+    /// process is dead.
     pub fn handle(&mut self, now: Instant, input: M::Input, outputs: &mut Vec<M::Output>) {
         if let Some(machine) = &mut self.machine {
             machine.handle(self.clock.shows(now), input);
@@ -103,7 +106,7 @@ impl<M: Machine> Host<M> {
         }
     }
 
-    /// When its next timer comes, in the world's time.
+    /// Returns the world time at which the next timer fires.
     #[must_use]
     pub fn tick_at(&self) -> Option<Instant> {
         self.timer.filter(|_| !self.paused).map(|at| at + self.late)
@@ -119,7 +122,7 @@ impl<M: Machine> Host<M> {
 mod tests {
     use super::*;
 
-    /// Says each number again a second later.
+    /// A machine that outputs each number one second after receiving it.
     #[derive(Default)]
     struct Echo {
         heard: VecDeque<(Instant, u8)>,

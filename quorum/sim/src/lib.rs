@@ -1,21 +1,23 @@
-//! The simulator: the shipped machines on a virtual clock, with everything that may go wrong, all from one seed.
+//! A deterministic simulator that runs the production state machines on a virtual clock, with
+//! faults generated from one seed.
 //!
-//! | what is the same for every world | module |
+//! | shared component | module |
 //! |---|---|
-//! | what comes next | [`schedule`] |
-//! | a host: its machine, life, pauses, lateness | [`host`] |
-//! | its clock, too fast or too slow, that may stand still | [`clock`] |
-//! | a network that loses, delays, doubles, and works one way only | [`network`] |
-//! | a world suffers, and then it heals and must get somewhere | [`phases`] |
-//! | random numbers from the seed | [`rng`] |
+//! | the event queue | [`schedule`] |
+//! | a host: its machine, incarnation, pauses and lateness | [`host`] |
+//! | a clock that may drift or stop | [`clock`] |
+//! | a network with loss, delay, duplication and one-way cuts | [`network`] |
+//! | the fault phase and the recovery phase | [`phases`] |
+//! | seeded random numbers | [`rng`] |
 //!
-//! | a world | module |
+//! | world | module |
 //! |---|---|
 //! | contenders for a disk | [`arbitration`] |
 //! | whole clusters | [`cluster`] |
 //! | a replicated group | [`copies`] |
 //!
-//! The same seed gives the same run on every machine. Nothing here reads a clock, a file or anything random.
+//! The same seed gives the same run on every computer. This crate reads no clock, file or source of
+//! entropy.
 
 #![expect(
     clippy::wildcard_enum_match_arm,

@@ -1,48 +1,48 @@
-//! A network between the hosts of a world: what is sent may be lost, late, doubled, or go one way only.
+//! A simulated network with loss, delay, duplication and one-way cuts.
 //!
-//! A world with several networks has several of these. What may go wrong:
-//! * a datagram is lost, arrives much later, or arrives twice; so datagrams may overtake each other;
-//! * a way from one host to another is cut, for datagrams that are sent from then on, while the way back works;
-//! * the same for datagrams alone, while streams pass.
+//! A world uses one instance per network. The faults are:
+//! * A datagram is lost, delayed or duplicated, so datagrams may be reordered.
+//! * One direction of a link is cut for all later traffic, while the other direction works.
+//! * One direction of a link drops datagrams, while streams still pass.
 //!
-//! What does not happen: a datagram that nobody has sent, or one whose bytes are changed. The protocol above checks both,
-//! and its own tests see to that.
+//! Forged and corrupted datagrams are not simulated. The protocol above detects both, and has its
+//! own tests for that.
 
 use crate::rng::Rng;
 use quorum_core::Instant;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How often what goes wrong, in a thousand.
+/// Network fault rates, per thousand.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct NetworkChances {
-    /// A datagram is lost.
+    /// Rate of lost datagrams.
     pub loss: u64,
-    /// It arrives late, up to [`Network::late_max`].
+    /// Rate of datagrams that are delayed, by up to [`Network::late_max`].
     pub late: u64,
-    /// It arrives twice.
+    /// Rate of duplicated datagrams.
     pub double: u64,
 }
 
-/// The ways between hosts, each by its number.
+/// The links between hosts, which are identified by number.
 #[derive(Clone, Debug)]
 pub struct Network {
-    /// How often what goes wrong. Nothing does in a new network.
+    /// The fault rates, initially zero.
     pub chances: NetworkChances,
-    /// How long a datagram takes at least and at most, if it is not late.
+    /// The minimum and maximum latency of a datagram that is not delayed.
     pub delay: (Duration, Duration),
-    /// How long a late one takes at most.
+    /// The maximum latency of a delayed datagram.
     pub late_max: Duration,
     cut: BTreeSet<(u8, u8)>,
     drops_datagrams: BTreeSet<(u8, u8)>,
-    /// What is sent there takes so much longer.
+    /// Additional latency, by (sender, receiver).
     slow: BTreeMap<(u8, u8), Duration>,
     /// When the last message of each stream arrives.
     streams: BTreeMap<(u8, u8), Instant>,
 }
 
 impl Network {
-    /// A network on which all is well: a datagram takes so long, at least and at most.
+    /// Creates a fault-free network with the given minimum and maximum latency.
     #[must_use]
     pub const fn new(delay: (Duration, Duration)) -> Self {
         Self {
@@ -60,7 +60,7 @@ impl Network {
         }
     }
 
-    /// Somebody sends a datagram: when it arrives, never, once, or twice.
+    /// Sends a datagram, and returns its zero, one or two arrival times.
     pub fn send(&mut self, rng: &mut Rng, now: Instant, from: u8, to: u8) -> Vec<Instant> {
         let is_dropped = !self.passes(from, to) || self.drops_datagrams.contains(&(from, to));
         if is_dropped || rng.chance(self.chances.loss) {
@@ -77,8 +77,10 @@ impl Network {
             .collect()
     }
 
-    /// Somebody sends a message on a stream, which repeats what was lost and keeps the order: when it arrives. None when the
-    /// way there or back is cut: the stream breaks, and its two ends hear of that in their own time.
+    /// Sends a message on a reliable, ordered stream, and returns its arrival time.
+    ///
+    /// Returns `None` if either direction is cut. The stream then breaks, and each end detects that
+    /// independently.
     pub fn stream(&mut self, rng: &mut Rng, now: Instant, from: u8, to: u8) -> Option<Instant> {
         if !self.passes(from, to) || !self.passes(to, from) {
             self.streams.remove(&(from, to));
@@ -86,7 +88,7 @@ impl Network {
         }
         let mut arrives = now + self.longer(from, to) + self.takes(rng);
         while rng.chance(self.chances.loss.min(LOSS_MAX)) {
-            // Missed there, asked for, sent again.
+            // A retransmission costs one round trip.
             arrives = arrives + self.takes(rng) + self.takes(rng);
         }
         let last = self.streams.entry((from, to)).or_insert(arrives);
@@ -94,17 +96,17 @@ impl Network {
         Some(*last)
     }
 
-    /// Nothing passes from one to the other from now on; the way back is as it was.
+    /// Cuts the link from `from` to `to`. The reverse direction is unaffected.
     pub fn cut(&mut self, from: u8, to: u8) {
         self.cut.insert((from, to));
     }
 
-    /// No datagram passes from one to the other from now on, as behind a firewall rule for one port.
+    /// Drops all future datagrams from `from` to `to`, like a firewall rule for one port.
     pub fn drop_datagrams(&mut self, from: u8, to: u8) {
         self.drops_datagrams.insert((from, to));
     }
 
-    /// Nothing passes between these hosts and those.
+    /// Cuts all links between two sets of hosts, in both directions.
     pub fn cut_between(&mut self, these: &[u8], those: &[u8]) {
         for (this, that) in these
             .iter()
@@ -115,7 +117,8 @@ impl Network {
         }
     }
 
-    /// What is sent from one to the other from now on takes so much longer. What was sent before may come later than it.
+    /// Sets the additional latency of future traffic from `from` to `to`. That traffic may overtake
+    /// earlier packets.
     pub fn slow(&mut self, from: u8, to: u8, longer: Duration) {
         self.slow.insert((from, to), longer);
     }
@@ -124,19 +127,19 @@ impl Network {
         self.slow.get(&(from, to)).copied().unwrap_or_default()
     }
 
-    /// Two hosts connect anew: nothing that is sent from now on waits for what was sent before.
+    /// Reconnects two hosts, so that new messages do not queue behind earlier ones.
     pub fn connect(&mut self, one: u8, other: u8) {
         self.streams.remove(&(one, other));
         self.streams.remove(&(other, one));
     }
 
-    /// The way works again.
+    /// Repairs the link from `from` to `to`.
     pub fn mend(&mut self, from: u8, to: u8) {
         self.cut.remove(&(from, to));
         self.drops_datagrams.remove(&(from, to));
     }
 
-    /// Every way works, and nothing goes wrong any more.
+    /// Repairs all links and sets all fault rates to zero.
     pub fn heal(&mut self) {
         self.cut.clear();
         self.drops_datagrams.clear();
@@ -144,7 +147,7 @@ impl Network {
         self.chances = NetworkChances::default();
     }
 
-    /// Does anything that is sent now pass?
+    /// Returns whether the link from `from` to `to` is intact.
     #[must_use]
     pub fn passes(&self, from: u8, to: u8) -> bool {
         !self.cut.contains(&(from, to))
@@ -161,7 +164,8 @@ impl Network {
     }
 }
 
-/// A stream on which everything is lost would never arrive; what takes that long is a cut.
+/// Cap on a stream's loss rate, per thousand. With total loss a message would never arrive, which
+/// is modelled as a cut.
 const LOSS_MAX: u64 = 900;
 
 #[cfg(test)]

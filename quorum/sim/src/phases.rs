@@ -1,30 +1,31 @@
-//! The two phases of a run. A world *suffers*: whatever may go wrong does, and what must never happen is checked after each
-//! step. Then it *heals*, and has to get somewhere within a bound: a world in which nothing bad happens because nothing
-//! happens at all is found out there.
+//! The two phases of a run. In the *fault* phase, faults are injected and safety is checked after
+//! each step. In the *recovery* phase, the world must make progress within a timeout, which catches
+//! a world that is safe only because it does nothing.
 
 use quorum_core::Instant;
 use std::time::Duration;
 
-/// What a run needs of its world.
+/// A world that can run through both phases.
 pub trait Suffering {
-    /// The world's time.
+    /// Returns the world time.
     fn now(&self) -> Instant;
 
-    /// Lets so much time pass.
+    /// Runs the world for `span`.
     fn run(&mut self, span: Duration);
 
-    /// Has something happened that must not? The run is over then.
+    /// Returns whether an invariant has been violated, which ends the run.
     fn is_broken(&self) -> bool;
 }
 
-/// Until that point: `strike` lets time pass, and then something go wrong.
+/// Runs the fault phase until `end`. Each call of `strike` must advance time, and injects a fault.
 pub fn suffer<W: Suffering>(world: &mut W, end: Instant, mut strike: impl FnMut(&mut W)) {
     while world.now() < end && !world.is_broken() {
         strike(world);
     }
 }
 
-/// A healed world goes on, and is looked at after each step, until it has got `somewhere`, or the bound has passed.
+/// Runs the recovery phase in increments of `step`, until `somewhere` returns a value or `bound`
+/// has elapsed.
 pub fn get_somewhere<W: Suffering, T>(
     world: &mut W,
     bound: Duration,

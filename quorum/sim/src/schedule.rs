@@ -1,11 +1,11 @@
-//! What is still to happen in a world, in the order of time.
+//! A world's queue of future events.
 
 use quorum_core::Instant;
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 
-/// What comes, each at its time. At one time it comes in the order in which it was put in, so the same seed gives the
-/// same run.
+/// A queue of events ordered by time. Simultaneous events keep their insertion order, so the same
+/// seed gives the same run.
 #[derive(Clone, Debug)]
 pub struct Schedule<T> {
     queue: BinaryHeap<Reverse<Entry<T>>>,
@@ -29,25 +29,25 @@ impl<T> Default for Schedule<T> {
 }
 
 impl<T> Schedule<T> {
-    /// This comes then.
+    /// Schedules an event for time `at`.
     pub fn put(&mut self, at: Instant, what: T) {
         self.count += 1;
         let number = self.count;
         self.queue.push(Reverse(Entry { at, number, what }));
     }
 
-    /// Everything that is still to come, in no order.
+    /// Returns all pending events, in arbitrary order.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
         self.queue.iter().map(|Reverse(entry)| &entry.what)
     }
 
-    /// When the next thing comes.
+    /// Returns the time of the next event.
     #[must_use]
     pub fn next_at(&self) -> Option<Instant> {
         self.queue.peek().map(|Reverse(entry)| entry.at)
     }
 
-    /// The next thing; it is not to come any more.
+    /// Removes and returns the next event.
     pub fn take(&mut self) -> Option<T> {
         self.queue.pop().map(|Reverse(entry)| entry.what)
     }

@@ -1,4 +1,4 @@
-//! What people type, in scripts: the changes that `qctl` asks for, and what is told of groups.
+//! Parses `qctl` commands in scripts, and formats their results and the state of groups.
 
 use goldenscript::{Argument, Command};
 use quorum_core::change::{NewResource, Setting, Verb};
@@ -8,10 +8,10 @@ use quorum_core::views::DiskPlace;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-/// `group G [kind=K] [disk=D] [SETTING=V]…`: a group with one resource.
+/// Parses `group G [kind=K] [disk=D] [SETTING=V]…`, which creates a group with one resource.
 ///
 /// # Errors
-/// When it has no name.
+/// Fails if the name is missing.
 pub fn new_group(words: &Words) -> Result<Verb, String> {
     let (resource, settings): (Vec<Setting>, Vec<Setting>) = words
         .settings
@@ -31,19 +31,19 @@ pub fn new_group(words: &Words) -> Result<Verb, String> {
     })
 }
 
-/// A refusal, as scripts show it.
+/// Formats a refusal.
 #[must_use]
 pub fn refused(refusal: &Refusal) -> String {
     format!("refused with {}: {}", refusal.code, refusal.text)
 }
 
-/// One order of the planner, on a line.
+/// Formats a planner order as one line.
 #[must_use]
 pub fn line(order: &Order) -> String {
     format!("{}: {}\n", order.who, order.reason)
 }
 
-/// Where every group is, and who would take it.
+/// Describes each group's state and failover target.
 #[must_use]
 pub fn groups(database: &Database, seen: &Seen, clock: Clock) -> String {
     let spare = if_its_node_fails(database, seen, clock);
@@ -62,7 +62,7 @@ pub fn groups(database: &Database, seen: &Seen, clock: Clock) -> String {
     text
 }
 
-/// One effect, on a line.
+/// Formats an effect as one line.
 #[must_use]
 pub fn effect(effect: &Effect) -> String {
     match effect {
@@ -71,10 +71,10 @@ pub fn effect(effect: &Effect) -> String {
     }
 }
 
-/// What `qctl` would ask for.
+/// Parses a `qctl` command into the change that it would request.
 ///
 /// # Errors
-/// When it cannot be understood.
+/// Fails if the command is unknown or malformed.
 pub fn verb(words: &Words) -> Result<Verb, String> {
     let name = || words.at(2).map(str::to_owned);
     let resource = || {
@@ -239,16 +239,16 @@ pub fn verb(words: &Words) -> Result<Verb, String> {
 /// The arguments of a command.
 #[derive(Clone, Debug)]
 pub struct Words {
-    /// Plain words.
+    /// The positional arguments.
     pub plain: Vec<String>,
-    /// Those that begin with `--`.
+    /// The arguments that begin with `--`.
     pub options: Vec<String>,
-    /// `name=value`.
+    /// The `name=value` arguments.
     pub settings: Vec<Setting>,
 }
 
 impl Words {
-    /// Those of this command.
+    /// Classifies the arguments of `command`.
     #[must_use]
     pub fn of(command: &Command) -> Self {
         let mut words = Self {
@@ -271,22 +271,22 @@ impl Words {
         words
     }
 
-    /// The plain word at this place.
+    /// Returns the positional argument with index `place`.
     ///
     /// # Errors
-    /// When there are fewer.
+    /// Fails if the argument is missing.
     pub fn at(&self, place: usize) -> Result<&str, String> {
         let word = self.plain.get(place).map(String::as_str);
         word.ok_or_else(|| format!("word {} is missing", place + 1))
     }
 
-    /// Is this option among them?
+    /// Returns whether `option` is present.
     #[must_use]
     pub fn has(&self, option: &str) -> bool {
         self.options.iter().any(|one| one == option)
     }
 
-    /// What follows `--if:`.
+    /// Returns the value of an option written as `--NAME:VALUE`.
     #[must_use]
     pub fn option(&self, name: &str) -> Option<&str> {
         let begin = format!("--{name}:");
@@ -294,10 +294,10 @@ impl Words {
     }
 }
 
-/// A span such as `5s`, `20m` or `7h`.
+/// Parses a duration such as `5s`, `20m` or `7h`.
 ///
 /// # Errors
-/// When it is none.
+/// Fails if `text` is malformed.
 pub fn span(text: &str) -> Result<Duration, String> {
     let digits = text.trim_end_matches(char::is_alphabetic);
     let number: u64 = digits.parse().map_err(|_| format!("what is {text}?"))?;

@@ -1,11 +1,15 @@
-//! Every guard of a cluster's machines, switched off: which whole cluster notices.
+//! Checks that a whole-cluster simulation detects each disabled guard.
 //!
-//! Of some it is the cluster of a seed: without the guard a checker fails in it, and with all of them none does. Whatever
-//! changes a machine changes what happens there, so those behind it are tried too. Of the others it is a cluster that a
-//! script tells step by step: it comes out differently. That a script of the machine alone notices, too, is shown in
-//! `quorum/core/tests`.
+//! Some guards have a seed, in whose cluster a checker fails without the guard and none fails with
+//! it. Any change to a machine changes that run, so the following seeds are tried too. The other
+//! guards have a script whose output changes. `quorum/core/tests` has the same checks for single
+//! machines.
 //!
-//! `WORLDS=1000 cargo test --workspace --test sim every_guard -- --ignored` tries so many seeds where none is named, and tells what it found.
+//! To search 1000 seeds for each guard that has no entry, and print the results:
+//!
+//! ```sh
+//! WORLDS=1000 cargo test --workspace --test sim every_guard -- --ignored
+//! ```
 
 use crate::whole;
 use quorum_core::node::Guards;
@@ -15,7 +19,8 @@ use quorum_sim::cluster;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
-/// Whatever changes a machine changes what happens in its worlds: so many are tried from the named one on.
+/// Number of seeds to try, starting at the listed one, because any change to a machine changes its
+/// runs.
 const TRIES: u64 = 20;
 
 enum Witness {
@@ -23,13 +28,13 @@ enum Witness {
     Seed(u64),
     /// A script under `testscripts/cluster`.
     Script(&'static str),
-    /// A script of the planner, told to a whole cluster.
+    /// A planner script, run on a whole cluster.
     Planner(&'static str),
 }
 
 use Witness::{Planner, Script, Seed};
 
-/// What is wrong in the cluster of this seed.
+/// Returns the first violation in the cluster generated from `seed`.
 fn violated(seed: u64, guards: Guards) -> Option<String> {
     let run = || cluster::run(seed, guards, false).violations;
     match catch_unwind(AssertUnwindSafe(run)) {
@@ -45,12 +50,12 @@ fn script(folder: &str, name: &str) -> String {
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// So many seeds are to be tried where none is named.
+/// Returns the number of seeds to search for a guard that has no entry.
 fn asked() -> Option<u64> {
     std::env::var("WORLDS").ok()?.parse().ok()
 }
 
-/// What is to be mended in the table, if anything.
+/// Returns a description of what needs fixing in a guard's table entry, if anything.
 fn unnoticed(name: &str, witness: Option<&Witness>, without: Guards) -> Option<String> {
     let text = match witness {
         Some(Script(name)) => script("testscripts/cluster", name),
@@ -562,7 +567,8 @@ const DISKS: &[(disks::Guard, Witness)] = &[
     ),
 ];
 
-/// What comes out of the scripts that the environment names, without each of the guards, or without one: for who writes them.
+/// A tool for script authors. Runs the scripts named in the environment with each guard, or one
+/// given guard, disabled.
 #[test]
 #[ignore = "a tool: TOLD=FILE,… [WITHOUT=GUARD] cargo test --workspace --test sim cluster_guards::notice -- --ignored --nocapture"]
 #[expect(clippy::print_stdout, reason = "somebody reads it")]

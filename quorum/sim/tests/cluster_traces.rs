@@ -1,10 +1,10 @@
-//! Histories that broke earlier wordings of the cluster's rules, each with the script that tells it.
+//! Counterexamples to earlier versions of the cluster's rules, each with its regression script.
 //!
-//! The scripts of the machines are run in `quorum/core`, those under `cluster` in this package.
+//! The scripts of single machines run in `quorum/core`, and those under `cluster` in this package.
 
 use std::path::Path;
 
-/// What went wrong, and the script in which it does not.
+/// Each failure, with the script that shows it no longer occurs.
 const TRACES: &[(&str, &str)] = &[
     (
         "a node starts a group by a copy that is one record behind",
@@ -174,7 +174,7 @@ const TRACES: &[(&str, &str)] = &[
         "a watch misses what a snapshot brought",
         "update/a_watch_whose_next_transaction_is_gone_starts_anew",
     ),
-    // What whole clusters have found.
+    // Failures found by whole-cluster simulations.
     (
         "a group is told to go on, and reported as stopped",
         "resource/a_group_that_was_told_to_go_on_has_not_stopped_before_it_has_ended",
@@ -195,7 +195,7 @@ const TRACES: &[(&str, &str)] = &[
         "a group goes back and forth to a node that cannot run it",
         "cluster/what_is_left_of_a_group_keeps_it_from_its_node",
     ),
-    // What people do to quorum disks.
+    // Failures after operator actions on quorum disks.
     (
         "a machine that was off runs everything on the disk that the cluster has left",
         "cluster/a_machine_without_a_link_starts_nothing_on_the_disk_that_the_cluster_has_left",

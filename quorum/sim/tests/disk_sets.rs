@@ -1,6 +1,7 @@
-//! Clusters with sets of one, three and five quorum disks.
+//! Tests of clusters with sets of one, three and five quorum disks.
 //!
-//! More of them: `SEED=0 SEEDS=1000 cargo test --workspace --test sim disk_sets::`, and `STEP=1` for every single fault.
+//! For more seeds, run `SEED=0 SEEDS=1000 cargo test --workspace --test sim disk_sets::`. Add
+//! `STEP=1` for every single-fault run.
 
 use quorum_core::node::Guards;
 use quorum_sim::cluster::{
@@ -13,7 +14,7 @@ fn number(name: &str) -> Option<usize> {
     std::env::var(name).ok()?.parse().ok()
 }
 
-/// Plays it again with its timeline when it has failed.
+/// Asserts that a run has no violations, and repeats it with a timeline if it has.
 fn holds(what: &str, play: impl Fn(bool) -> Report) -> Report {
     let report = play(false);
     if !report.violations.is_empty() {
@@ -75,7 +76,7 @@ fn hosted_disks_keep_their_promises_and_survive_the_loss_of_a_machine() {
     }
 }
 
-/// The last node that may contend has lost its copy of the database, and the disk that its seat names was wiped.
+/// The last node that may contend has lost its replica, and the disk named in its seat was wiped.
 #[test]
 fn a_node_without_a_copy_looks_at_every_disk_that_it_knew() {
     for seed in [5_000_162, 5_000_402] {

@@ -1,10 +1,16 @@
-//! Every guard of arbitration, switched off: which checker misses it, in which world.
+//! Checks that a checker detects each disabled arbitration guard.
 //!
-//! Of most, the world is one of a seed: with that guard alone off a checker fails in it, and with all of them on none
-//! does. Whatever changes a machine changes what happens in the world of a seed; so the worlds behind it are tried too, a
-//! few. `cargo run --release --package quorum-sim --example guards` finds new ones. Of the others it is a script under
-//! `testscripts/guards`, for what no seed brings about: hosts that were cloned, and tools that act behind an owner's back.
-//! That a script of the machine alone comes out differently, too, is shown in `quorum/core/tests/arbitration/guards.rs`.
+//! Most guards have a seed, in whose world a checker fails without that guard and none fails with
+//! it. Any change to a machine changes that run, so some of the following seeds are tried too. To
+//! find new seeds:
+//!
+//! ```sh
+//! cargo run --release --package quorum-sim --example guards
+//! ```
+//!
+//! The other guards have a script in `testscripts/guards`, for cases that no seed produces: cloned
+//! hosts, and tools that act without the owner's knowledge.
+//! `quorum/core/tests/arbitration/guards.rs` has the same checks for single machines.
 
 use crate::worlds::{outcome, text};
 use quorum_core::arbitration::{Guard, Guards, Mode};
@@ -12,11 +18,11 @@ use quorum_sim::plan::{Asked, Plan};
 use quorum_sim::run::run;
 use quorum_sim::world::Tells;
 
-/// Worlds behind the one that is named.
+/// Number of seeds to try, starting at the listed one.
 const TRIES: u64 = 100;
 
 enum Witness {
-    /// Up to so many nodes, and the seed.
+    /// The protocol, the maximum number of nodes, and the seed.
     Seed(Mode, u8, u64),
     Script(&'static str),
 }

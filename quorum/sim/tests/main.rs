@@ -1,4 +1,4 @@
-//! The tests that play simulated worlds, as one program.
+//! The simulation tests, built as one binary.
 
 mod cluster_guards;
 mod cluster_traces;

@@ -1,6 +1,6 @@
-//! Random worlds, from fixed seeds, with every checker after every step.
+//! Random worlds from fixed seeds, with all checkers run after every step.
 //!
-//! A failure prints the seed of its run, which repeats it alone: `qctl sim arbitration --seed SEED --runs 1`.
+//! A failure prints its seed. Reproduce it with `qctl sim arbitration --seed SEED --runs 1`.
 
 use quorum_core::arbitration::Mode;
 use quorum_sim::plan::{Asked, Plan};
@@ -8,7 +8,7 @@ use quorum_sim::run::{Campaign, run};
 use quorum_sim::world::Tells;
 use scsi::logical_unit::Behaviour;
 
-/// Worlds of an ordinary test run, for each seed.
+/// Number of worlds per seed in an ordinary test run.
 const RUNS: u64 = 60;
 
 fn must_hold(seed: u64, asked: Asked, runs: u64) -> Campaign {
@@ -34,7 +34,7 @@ fn of(mode: Mode) -> Asked {
     }
 }
 
-/// Something must have happened, or nothing was shown.
+/// Asserts that the campaign had enough activity to be meaningful.
 fn must_have_lived(campaign: &Campaign) {
     let counts = &campaign.counts;
     let seconds = counts.simulated.as_secs();
@@ -47,12 +47,12 @@ fn must_have_lived(campaign: &Campaign) {
         "a fault each second: {counts:?}"
     );
     assert!(counts.acknowledged > seconds, "{counts:?}");
-    // As the driver tells it: hosts are paused, and their timers come late, all the time.
+    // Pauses and late timers are frequent, so the driver must often report stalls.
     assert!(counts.stalls * 20 > seconds, "{counts:?}");
 }
 
-/// Worlds in which a property did not hold, and what mended it. (Those of before are other worlds now: whatever changes what
-/// happens in a world does that. Their scripts stay.)
+/// Seeds that once violated a property, each with the bug that was fixed. Older seeds are omitted
+/// because simulator changes have altered their worlds, but their scripts remain.
 const MENDED: &[(u64, &str)] = &[
     (
         32_225_702_789_810,
@@ -112,8 +112,8 @@ fn five_nodes_hold_whatever_happens() {
     must_have_lived(&must_hold(3, asked, RUNS / 2));
 }
 
-/// A disk that answers GOOD and does nothing, that aborts nothing and raises the wrong attentions cannot keep an old write
-/// out, nor a live owner in; but nobody believes to own what another owns.
+/// A disk that falsely returns GOOD, aborts nothing and raises wrong unit attentions can neither
+/// fence old writes nor protect a live owner. Even so, two nodes must never both act as owner.
 #[test]
 fn on_a_hostile_disk_nobody_believes_wrongly() {
     let asked = Asked {
@@ -137,6 +137,6 @@ fn a_seed_gives_the_same_run_again() {
     let again = run(&plan, Tells::Everything, &mut None);
     assert_eq!(once.timeline, again.timeline);
     assert_eq!(once.counts, again.counts);
-    // What is told changes nothing of what happens.
+    // Tracing does not affect the run.
     assert_eq!(run(&plan, Tells::Nothing, &mut None).counts, once.counts);
 }

@@ -1,4 +1,4 @@
-//! Worlds that are told step by step: each script is one behaviour, by its name.
+//! Runs the scripted worlds. Each script is named after the behaviour it tests.
 
 use crate::{whole, worlds};
 use quorum_core::arbitration::Guards;
@@ -36,7 +36,7 @@ fn run(path: &Path) {
 
 test_each_file::test_each_path! { in "./quorum/sim/testscripts" => run }
 
-/// Every script that a table names is there.
+/// A script can be loaded by the name that the tables use.
 #[test]
 fn scripts_are_found_by_their_names() {
     assert!(!worlds::text("guards", "a_copy_of_a_node_that_is_alive_is_refused").is_empty());

@@ -1,8 +1,10 @@
-//! The counterexamples of the model of the first design, each as a script of the machine and as a world of the simulator.
+//! The counterexamples from the model of the first design, each as a machine script and as a
+//! simulated world.
 //!
-//! Each has a number of its own: 14 under persistent reservations, 6 under SCSI-2. A script stands in `quorum/core/testscripts/arbitration`, and is run there; the world
-//! is a script with several machines and every checker, or that of the seed in which a checker misses the guard that mends
-//! the trace (`guards.rs`).
+//! They are numbered: 14 for persistent reservations and 6 for SCSI-2. The scripts are in
+//! `quorum/core/testscripts/arbitration` and run there. The world is either a script with several
+//! machines and all checkers, or the seed that fails without the guard that fixes the trace
+//! (`guards.rs`).
 
 use crate::worlds;
 use quorum_core::arbitration::{Guard, Guards};
@@ -13,13 +15,13 @@ enum World {
     Told(&'static str),
     /// A script of this package.
     Here(&'static str),
-    /// The world in which this guard is missed.
+    /// The world that fails without this guard.
     Of(Guard),
 }
 
 use World::{Here, Of, Told};
 
-/// Trace, script, world.
+/// Each trace's number, script and world.
 const TRACES: &[(&str, &str, World)] = &[
     (
         "PR 1",
@@ -168,7 +170,7 @@ const TRACES: &[(&str, &str, World)] = &[
     ),
 ];
 
-/// All numbers: PR 1 to 14, SCSI-2 1 to 6.
+/// Returns all trace numbers: PR 1 to 14, and SCSI-2 1 to 6.
 fn numbers() -> Vec<String> {
     let persistent = (1..=14).map(|number| format!("PR {number}"));
     persistent

@@ -1,11 +1,11 @@
-//! One thread's wait: until a point on CLOCK_BOOTTIME, or until another thread rings.
+//! Blocks one thread until a deadline on CLOCK_BOOTTIME, or until another thread wakes it.
 //!
-//! A channel's `recv_timeout` counts on CLOCK_MONOTONIC, which stands still in suspend: a deadline would
-//! come late by the length of the sleep. A timerfd on CLOCK_BOOTTIME with an absolute time does not.
+//! A channel's `recv_timeout` uses CLOCK_MONOTONIC, which stops during suspend, so a deadline would
+//! be late by the time spent suspended. An absolute timerfd on CLOCK_BOOTTIME avoids that.
 //!
 //! Invariants:
-//! * a ring is never lost: it counts up an eventfd that the next wait sees;
-//! * ringing never blocks.
+//! * A wake-up is never lost: it increments an eventfd that the next wait sees.
+//! * Waking never blocks.
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -16,7 +16,7 @@ use quorum_core::Instant;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
-/// See the module.
+/// A suspend-aware timer that other threads can interrupt.
 #[derive(Debug)]
 pub(crate) struct Alarm {
     timer: TimerFd,
@@ -24,10 +24,10 @@ pub(crate) struct Alarm {
 }
 
 impl Alarm {
-    /// An alarm that nobody has rung.
+    /// Creates an alarm with no pending wake-up.
     ///
     /// # Errors
-    /// When the process or the system is out of descriptors.
+    /// Fails if the process or the system is out of file descriptors.
     pub(crate) fn new() -> std::io::Result<Self> {
         let timer = TimerFd::new(
             ClockId::CLOCK_BOOTTIME,
@@ -38,16 +38,17 @@ impl Alarm {
         Ok(Self { timer, bell })
     }
 
-    /// Wakes the thread that waits, or that will wait next.
+    /// Wakes the waiting thread, or makes its next wait return at once.
     pub(crate) fn ring(&self) {
-        // EAGAIN means that the counter is full: then it has been rung already.
+        // EAGAIN means that the counter is full, so a wake-up is already pending.
         let _already_rung = self.bell.write(1);
     }
 
-    /// Returns at `until` (with none: never by itself), at a ring, or early; the caller looks at the clock.
+    /// Blocks until `until` (forever if `None`) or until woken. May return early, so the caller
+    /// must check the clock.
     pub(crate) fn wait(&self, until: Option<Instant>) {
         match until {
-            // A timerfd set to zero is disarmed, so the first nanosecond stands for the clock's zero.
+            // A time of zero would disarm the timerfd, so use one nanosecond instead.
             Some(until) => self.set(until.elapsed_since_zero().max(Duration::from_nanos(1))),
             None => self.unset(),
         }
@@ -55,7 +56,7 @@ impl Alarm {
             PollFd::new(self.timer.as_fd(), PollFlags::POLLIN),
             PollFd::new(self.bell.as_fd(), PollFlags::POLLIN),
         ];
-        // EINTR: a signal woke us, which the contract allows ("or early").
+        // EINTR is harmless, because early returns are allowed.
         let _woken = poll(&mut waited_for, PollTimeout::NONE);
         let _rings = self.bell.read();
     }

@@ -1,7 +1,8 @@
-//! The thread that keeps the serials: it syncs a file, which can take seconds, so nobody waits for it.
+//! The thread that allocates serials. It syncs a file, which can take seconds, so no other thread
+//! waits for it.
 //!
-//! It learns from every state that is read which serial of this node is the highest on the disk, so that a
-//! mark that was restored from a backup is noticed.
+//! Every state read from the disk updates this node's highest registered serial, which reveals a
+//! high-water mark that was restored from a backup.
 
 use super::alarm::Alarm;
 use super::notice::{Happening, Notices};
@@ -12,23 +13,23 @@ use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, SyncSender, sync_channel};
 
-/// A machine asks for one block at a time.
+/// Capacity of the request queue. The machine requests one block at a time.
 const ASKED_MAX: usize = 2;
 
-/// The driver's end of the clerk.
+/// The driver's handle to the serial worker.
 pub(super) struct Clerk {
     asks: SyncSender<Option<u32>>,
     cluster: ClusterTag,
     node: NodeNumber,
-    /// The highest serial of this node that was seen registered.
+    /// The highest serial of this node seen registered on the disk.
     highest: Option<u32>,
 }
 
 impl Clerk {
-    /// Starts the thread; it ends when the clerk is dropped.
+    /// Starts the thread, which exits when the handle is dropped.
     ///
     /// # Errors
-    /// When the OS has no thread to give.
+    /// Fails if the thread cannot be spawned.
     pub(super) fn start(
         serials: Serials,
         (cluster, node): (ClusterTag, NodeNumber),
@@ -48,13 +49,13 @@ impl Clerk {
         })
     }
 
-    /// Asks for a block of serials above what was seen so far.
+    /// Requests a block of serials above the highest one seen.
     pub(super) fn ask(&self) {
         let asked = self.asks.try_send(self.highest);
         assert!(asked.is_ok(), "one block is asked for at a time");
     }
 
-    /// Looks at what a path brought.
+    /// Records this node's serials in a response from the disk.
     pub(super) fn saw(&mut self, exchange: &Exchange) {
         if let Answer::Done(Reply::State(state)) = &exchange.answer {
             self.saw_state(state);

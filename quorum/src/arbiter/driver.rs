@@ -1,19 +1,23 @@
-//! The thread that owns the machine: brings it inputs, carries out its outputs, waits for its deadlines.
+//! The thread that owns the state machine. It delivers inputs, executes outputs and waits for
+//! deadlines.
 //!
 //! ```text
-//!   path threads ──Done──►┐                        ┌──► Perform: to a path's thread
-//!   clerk ──Serials──────►│  machine.handle(now,…) │──► NeedSerials: to the clerk (it syncs a file)
-//!   feed, release ───────►│  drain its outputs     │──► ProvedUntil: to the Ownership, timer, watchdog
-//!   the clock ──Tick─────►┘                        └──► Event: to the notices
+//!   path threads ──response──►┐                   ┌──► Perform: to a path's thread
+//!   serial worker ──Serials──►│ machine.handle()  │──► NeedSerials: to the serial worker
+//!   feed, release ───────────►│ drain its outputs │──► ProvedUntil: Ownership, timer, watchdog
+//!   the clock ──Tick─────────►┘                   └──► Event: to the notices
 //! ```
 //!
 //! Invariants:
-//! * one change, one full drain; it waits only when there is nothing to bring;
-//! * nothing here blocks on a disk or a file: only its own alarm, and a little on the arming of a watchdog;
-//! * a proof that comes after the self-stop timer has fenced is void: the driver ends as after a loss;
-//! * a release is fenced before the machine hears of it, and nothing is told after the end;
-//! * while the disk is taken again after a power loss the ownership is suspended;
-//! * however it ends, by a panic too, the ownership is revoked.
+//! * All outputs are drained after each input. The thread waits only when no input is pending.
+//! * The thread never blocks on a disk or a file; the serial worker does the syncing. It waits only
+//!   for its alarm and, briefly, for a watchdog to be armed.
+//! * A proof that arrives after the self-stop timer has fired is void, and the driver exits as
+//!   after a loss.
+//! * A release revokes ownership before it reaches the machine, and nothing is reported after the
+//!   machine stops.
+//! * Ownership is suspended while the disk is retaken after a power loss.
+//! * Ownership is revoked whenever the thread exits, even by a panic.
 
 use super::alarm::Alarm;
 use super::clerk::Clerk;
@@ -37,10 +41,10 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, TryRecvError};
 use std::time::Duration;
 
-/// What the service asks of the driver, without ever waiting for it.
+/// Non-blocking requests from the service to the driver.
 #[derive(Debug, Default)]
 pub(super) struct Wishes {
-    /// When the arbiter was fed for the last time, in nanoseconds on its clock.
+    /// When the arbiter was last fed, in nanoseconds on its clock.
     fed_at: AtomicU64,
     pub(super) release: AtomicBool,
     pub(super) park: AtomicBool,
@@ -48,17 +52,18 @@ pub(super) struct Wishes {
     pub(super) disk_was_reset: AtomicBool,
     pub(super) may_take: AtomicBool,
     pub(super) permit: AtomicBool,
-    /// Keys are to say from now on that a network leads here, or that none does.
+    /// Requests that future keys mark this node as connected to a network; `is_unreached` requests
+    /// the opposite.
     pub(super) is_reached: AtomicBool,
     pub(super) is_unreached: AtomicBool,
-    /// The bits of the [`KeyMarks`] for its next keys, valid once `has_marks` is set.
+    /// The bits of the [`KeyMarks`] for future keys, valid once `has_marks` is set.
     pub(super) marks: AtomicU8,
     pub(super) has_marks: AtomicBool,
     pub(super) abandon: AtomicBool,
 }
 
 impl Wishes {
-    /// Whoever is served is well at this moment.
+    /// Records that the service was healthy at `at`.
     pub(super) fn fed(&self, at: Instant) {
         let at = u64::try_from(at.elapsed_since_zero().as_nanos());
         self.fed_at
@@ -70,11 +75,11 @@ impl Wishes {
     }
 }
 
-/// Where the driver's threads put what it waits for, beside ringing its alarm.
+/// The channels on which helper threads return results before they wake the driver.
 pub(super) struct Inbox {
     pub(super) done: Receiver<Done>,
     pub(super) serials: Receiver<io::Result<Block>>,
-    /// What the librarian found.
+    /// The log reader's results.
     pub(super) looked: Receiver<Input>,
 }
 
@@ -94,27 +99,28 @@ pub(super) struct Driver {
     pub(super) state: State,
 }
 
-/// A slow disk is told of so often.
+/// Minimum interval between two reports of a slow disk.
 const SLOW_TOLD_EVERY: Duration = Duration::from_secs(60);
 
-/// What the driver remembers between two inputs.
+/// The driver's state between inputs.
 #[derive(Default)]
 pub(super) struct State {
-    /// Answers that were ready at once, in order.
+    /// The inputs that are ready for the machine, in order.
     pub(super) ready: VecDeque<Input>,
     proved_until: Instant,
     slow_told_at: Option<Instant>,
-    /// This host stood still then, and nothing has been proved since.
+    /// When a stall was detected, if ownership has not been proved since.
     stalled_at: Option<Instant>,
     terms: u64,
     ended: Option<Stopped>,
 }
 
 impl Driver {
-    /// Runs until the machine stands still; why it does.
+    /// Runs until the machine stops, and returns the reason.
     pub(super) fn run(mut self) -> Option<Stopped> {
         let _however_it_ends = EndOfTenure(Arc::clone(&self.tenure), self.notices.clone());
-        // It asks for serials when it has read what is registered: a mark behind that is noticed before one is used.
+        // The machine requests serials only after reading the registrations, so a stale high-water
+        // mark is detected before any serial is used.
         self.bring(Input::Start { serials: (0, 0) });
         while self.state.ended.is_none() && !self.wishes.abandon.load(Ordering::Acquire) {
             if self.wishes.disk_was_reset.swap(false, Ordering::AcqRel) {
@@ -152,8 +158,8 @@ impl Driver {
         self.state.ended
     }
 
-    /// The next thing to tell the machine, if there is one now. Ticks come before wishes, so that a busy
-    /// service cannot keep the defender from its rounds.
+    /// Returns the next pending input, if any. Ticks take priority over requests, so that a busy
+    /// service cannot starve the defender's rounds.
     fn next_input(&mut self) -> Option<Input> {
         loop {
             if let Some(input) = self.state.ready.pop_front() {
@@ -193,8 +199,8 @@ impl Driver {
         self.serials_input()
     }
 
-    /// An answer that took longer than the times allow for, beyond what this host's own lateness may be of it; not
-    /// again and again.
+    /// Reports a response that took longer than the allowed round trip plus this host's allowed
+    /// lateness. Reports are rate-limited.
     fn tell_slow(&mut self, done: &Done) {
         let allowed = self.times.round_trip + self.times.lateness;
         let Some(took) = done.took().filter(|took| *took > allowed) else {
@@ -213,7 +219,8 @@ impl Driver {
         }
     }
 
-    /// Did this host stand still since the last look? Then nothing is written before ownership is proved again.
+    /// Checks whether the host has stalled since the last check. If so, writes wait for a new proof
+    /// of ownership.
     fn look_at_the_clocks(&mut self, due: Option<Instant>) {
         let mut stalled = false;
         for stall in self.stalls.look(due) {
@@ -224,7 +231,7 @@ impl Driver {
             self.state.stalled_at = Some(now());
             self.state.ready.push_front(Input::Stalled);
         }
-        // Whoever wants to write has waited for this look, if it is later than it should be.
+        // If this check was overdue, writers have been waiting for it.
         self.with_present(|ownership| ownership.looked(now(), stalled));
     }
 
@@ -244,7 +251,7 @@ impl Driver {
     }
 
     fn bring(&mut self, input: Input) {
-        // Whoever asked for it, and whatever was won since they did: nobody acts as the owner any more.
+        // Revoke here too, because a term may have begun since the request was made.
         if matches!(input, Input::Release | Input::Park) {
             self.with_present(Ownership::revoke);
         }
@@ -255,7 +262,7 @@ impl Driver {
         act(&mut self.machine);
         let outputs: Vec<Output> = self.machine.drain().collect();
         for output in outputs {
-            // What the machine says beyond the end is of a term that is over.
+            // Outputs after the stop belong to a term that is over.
             if self.state.ended.is_none() {
                 self.carry_out(output);
             }
@@ -268,7 +275,7 @@ impl Driver {
                 succession.into_iter().for_each(|it| ownership.succeeds(it));
             }
             Status::Retaking => ownership.set_retaking(true),
-            // The term is over, however long the way out still takes.
+            // The term is over, even if leaving takes more time.
             Status::Idle | Status::Contending | Status::Leaving | Status::Stopped(_) => {
                 ownership.revoke();
             }
@@ -294,7 +301,8 @@ impl Driver {
         }
     }
 
-    /// Has the log looked into. A librarian that hangs is not waited for: there is no mark then.
+    /// Sends a query to the log reader. If the reader is stuck, replies at once as if there were no
+    /// mark.
     fn look(&mut self, question: Question) {
         let librarian = self.librarian.as_ref();
         let librarian = librarian.expect("a machine without a log asks for nothing in it");
@@ -309,7 +317,7 @@ impl Driver {
         }
     }
 
-    /// A clean round: moves the proof on.
+    /// Extends the proof after a clean round.
     fn proved(&mut self, until: Instant) {
         self.state.proved_until = until;
         let since = self.state.stalled_at;
@@ -328,7 +336,7 @@ impl Driver {
                 self.tenure.changed();
                 self.pet_watchdog();
             }
-            // It gives the disk back, until when the watchdog may wait for the end.
+            // The disk is being released, so keep the watchdog fed until that completes.
             Extension::GivenUp => self.pet_watchdog(),
             Extension::TooLate => self.lost_to_the_timer(&ownership),
         }
@@ -344,7 +352,7 @@ impl Driver {
                 if matches!(why, Stopped::Released { .. } | Stopped::Parked) {
                     self.watchdog.iter().for_each(Minder::disarm);
                 }
-                // The timer may have said so already: then the first word stands.
+                // If the timer has already set a reason, keep it.
                 self.state.ended.get_or_insert_with(|| why.clone());
             }
             Event::Found { .. }
@@ -381,7 +389,7 @@ impl Driver {
 
     fn begin_term(&mut self, key: Option<Key>) {
         self.state.terms += 1;
-        // A round later than this has not begun when it should.
+        // A longer gap between clock checks means that a round started late.
         let look_within = self.times.defend_interval + self.times.lateness;
         let ownership = Ownership::new(self.state.terms, key, self.state.proved_until)
             .stopping_after(self.times.self_stop)
@@ -389,13 +397,14 @@ impl Driver {
         if let Some(succession) = self.machine.succession() {
             ownership.succeeds(succession);
         }
-        // The win may rest on what was sent before the host stood still.
+        // The win may be based on commands sent before the stall.
         ownership.looked(now(), self.state.stalled_at.is_some());
         self.tenure.begin(ownership);
         self.arm_watchdog();
     }
 
-    /// The timer fenced first; the machine does not know yet, and must not go on defending as an owner.
+    /// Stops the driver after the self-stop timer has fired. The machine does not know that yet,
+    /// and must not keep defending the disk.
     fn lost_to_the_timer(&mut self, ownership: &Ownership) {
         let age = now().saturating_since(ownership.proved_until()) + self.times.self_stop;
         let why = Stopped::SelfStop { age };
@@ -405,11 +414,11 @@ impl Driver {
     }
 
     fn arm_watchdog(&mut self) {
-        // The last clean round was just now, so that this lateness is in the times.
+        // A clean round has just completed, so the timings allow for this much delay.
         let bound = self.times.lateness;
         let armed = self.watchdog.as_ref().map(|watchdog| watchdog.arm(bound));
         if armed == Some(Err(NotArmed)) {
-            // An owner that was told to run under a watchdog does not run without one.
+            // An owner configured with a watchdog must not run without it.
             self.state.ready.push_back(Input::Release);
         }
     }
@@ -421,7 +430,8 @@ impl Driver {
     }
 }
 
-/// Ends the tenure and closes the notices when the driver's thread ends, by a panic too.
+/// A guard that ends the term and closes the notice stream when the driver's thread exits, even by
+/// a panic.
 struct EndOfTenure(Arc<Tenure>, Notices);
 
 impl Drop for EndOfTenure {

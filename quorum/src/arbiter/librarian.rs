@@ -1,9 +1,11 @@
-//! The thread that looks into the quorum log for the machine: it reads a disk, so nobody waits for it.
+//! The thread that reads the quorum log for the state machine, so that no other thread waits for
+//! those disk reads.
 //!
-//! It answers two questions, each from the medium: who was the disk parked by, and is the epoch in the superblock
-//! still ours. What cannot be read is no mark and not ours.
+//! It serves two queries, always from the medium: which key parked the disk, and whether the epoch
+//! in the superblock is still ours. An unreadable log counts as having no mark and a foreign epoch.
 //!
-//! Whoever finds no mark has to wait for the disk, and reads ahead meanwhile what its log will be opened with.
+//! Without a mark the node has to wait for the disk, so the thread uses that time to prefetch the
+//! data needed to open the log.
 
 use super::alarm::Alarm;
 use qlog::Root;
@@ -13,18 +15,20 @@ use std::io;
 use std::sync::mpsc::{Receiver, Sender, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// A machine asks one question at a time; after a new term the one before may still be under way.
+/// Capacity of the query queue. The machine sends one query at a time, but one from the previous
+/// term may still be pending.
 const ASKED_MAX: usize = 8;
 
-/// Where the quorum log is.
+/// Read access to the quorum log.
 pub trait QuorumLog: Send {
-    /// What its newest superblock says, read now and from the medium.
+    /// Reads the newest superblock directly from the medium.
     ///
     /// # Errors
-    /// Why it cannot be read, in words.
+    /// Returns a description of why the superblock is unreadable.
     fn root(&mut self) -> Result<Root, String>;
 
-    /// The disk may soon be this node's: a log that can, reads now what it will be opened with.
+    /// Prefetches the data needed to open the log, if supported. Called when this node may soon
+    /// hold the disk.
     fn look_ahead(&mut self) {}
 }
 
@@ -34,31 +38,32 @@ impl<S: qlog::Storage> QuorumLog for S {
     }
 
     fn look_ahead(&mut self) {
-        // What cannot be read now is read, or told, when the log is opened.
+        // Opening the log retries a failed read and reports any error.
         let _unread = qlog::look_ahead(self);
     }
 }
 
-/// The claim that the service made on the log, which the arbiter compares with.
+/// The incarnation of the service's claim on the log, which the arbiter compares with the
+/// superblock.
 pub(super) type Claimed = Arc<Mutex<Option<u64>>>;
 
-/// What the driver wants to know.
+/// A query from the driver.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Question {
     Mark(CommandId),
     Epoch(CommandId),
 }
 
-/// The driver's end of the librarian.
+/// The driver's handle to the log reader.
 pub(super) struct Librarian {
     asks: SyncSender<Question>,
 }
 
 impl Librarian {
-    /// Starts the thread; it ends when the librarian is dropped.
+    /// Starts the thread, which exits when the handle is dropped.
     ///
     /// # Errors
-    /// When the OS has no thread to give.
+    /// Fails if the thread cannot be spawned.
     pub(super) fn start(
         log: Box<dyn QuorumLog>,
         claimed: Claimed,
@@ -72,8 +77,8 @@ impl Librarian {
         Ok(Self { asks })
     }
 
-    /// Asks, and never waits. When the thread hangs in a read the question is not answered: the machine then waits
-    /// for as long as it would without a mark.
+    /// Queues a query without blocking. If the thread is stuck in a read, no reply comes, and the
+    /// machine waits as it would without a mark.
     pub(super) fn ask(&self, question: Question) -> bool {
         self.asks.try_send(question).is_ok()
     }

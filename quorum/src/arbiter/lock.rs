@@ -1,12 +1,13 @@
-//! One arbiter a nexus on a host.
+//! Ensures that a host runs at most one arbiter per nexus.
 //!
-//! The lock is a flock on a file in the runtime directory, named after the disk's WWID and the nexus. The
-//! file stays, so there is no race about its name.
+//! The lock is a flock on a file in the runtime directory, named after the disk's WWID and the
+//! nexus. The file is never deleted, which avoids races on its name.
 //!
 //! Invariants:
-//! * the lock belongs to the open file, not to a process: once a descriptor has been handed out, it is
-//!   free when the last descriptor of it is closed, however its owners end, and never before;
-//! * a descriptor is closed on exec, unless whoever was given one with [`NexusLock::descriptor`] says not.
+//! * The lock belongs to the open file, not to a process. Once a descriptor has been handed out,
+//!   the lock is released exactly when the last descriptor is closed, however its owners exit.
+//! * Descriptors are closed on exec, unless the caller of [`NexusLock::descriptor`] clears that
+//!   flag.
 
 use super::names::file_name;
 use crate::host::now;
@@ -22,23 +23,23 @@ use std::time::Duration;
 /// The interval at which a lock is polled while this process still holds it.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Why the nexus is not ours to arbitrate with.
+/// An error from locking a nexus.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
     /// Another arbiter on this host has this nexus.
     #[error("process {} on this host arbitrates over this nexus already (lock {})", pid_text(*.pid), .path.display())]
     Taken {
-        /// The other's process, when it has said so.
+        /// The other arbiter's process ID, if it has recorded one.
         pid: Option<u32>,
         /// The lock file.
         path: PathBuf,
     },
-    /// The lock file could not be made or locked.
+    /// The lock file could not be created or locked.
     #[error("cannot lock {}: {source}", .path.display())]
     File {
         /// The lock file.
         path: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
@@ -47,7 +48,7 @@ fn pid_text(pid: Option<u32>) -> String {
     pid.map_or_else(|| String::from("(unknown)"), |pid| pid.to_string())
 }
 
-/// Held until the last descriptor of it is closed: this one, and every one handed out.
+/// A lock that is held until its own descriptor and all those handed out are closed.
 #[derive(Debug)]
 pub(super) struct NexusLock {
     file: File,
@@ -55,8 +56,9 @@ pub(super) struct NexusLock {
 }
 
 impl Drop for NexusLock {
-    /// A child that another thread has forked holds a copy of the descriptor until its exec. Closing
-    /// alone would leave the nexus locked against this process's next arbiter for that long.
+    /// A child that another thread has forked holds a copy of the descriptor until its exec.
+    /// Closing alone would leave the nexus locked against this process's next arbiter for that
+    /// long.
     fn drop(&mut self) {
         if !*self.is_handed_out.get_mut() {
             let _closing_follows = self.file.unlock();
@@ -65,8 +67,8 @@ impl Drop for NexusLock {
 }
 
 impl NexusLock {
-    /// Takes the lock, and waits until `deadline` if this process holds it. The threads of a
-    /// dropped arbiter end in the background, and the last of them releases the lock.
+    /// Takes the lock, waiting until `deadline` if this process holds it. The threads of a dropped
+    /// arbiter exit in the background, and the last one releases the lock.
     pub(super) fn take_by(
         runtime_dir: &Path,
         wwid: &str,
@@ -85,10 +87,10 @@ impl NexusLock {
         }
     }
 
-    /// Takes the lock, or tells who has it.
+    /// Takes the lock without waiting.
     ///
     /// # Errors
-    /// [`LockError`].
+    /// Returns a [`LockError`] with the lock's holder or the I/O error.
     fn take(runtime_dir: &Path, wwid: &str, nexus: &str) -> Result<Self, LockError> {
         let path = runtime_dir.join(file_name("arbiter", &[wwid, nexus]));
         let failed = |source: io::Error| LockError::File {
@@ -121,10 +123,10 @@ impl NexusLock {
         }
     }
 
-    /// A further descriptor of the lock, which holds it as much as this one does.
+    /// Returns a duplicate descriptor, which also keeps the lock held.
     ///
     /// # Errors
-    /// When there is no descriptor to be had.
+    /// Fails if no file descriptor is available.
     pub(super) fn descriptor(&self) -> io::Result<OwnedFd> {
         self.is_handed_out.store(true, Ordering::Relaxed);
         self.file.try_clone().map(OwnedFd::from)
@@ -139,7 +141,7 @@ fn write_pid(file: &mut File) -> io::Result<()> {
 
 fn read_pid(file: &mut File) -> Option<u32> {
     let mut text = String::new();
-    // A process id has at most ten digits; what else stands there is no business of ours.
+    // A process ID has at most ten digits, so ignore the rest of the file.
     file.take(16).read_to_string(&mut text).ok()?;
     text.trim().parse().ok()
 }

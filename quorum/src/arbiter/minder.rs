@@ -1,16 +1,18 @@
-//! The thread that touches the watchdog. Opening, petting and closing a device are calls into its driver, and
-//! some drivers wait for hardware; the defender must not.
+//! The thread that operates the watchdog. Opening, petting and closing the device call into its
+//! kernel driver, which may wait for hardware, and the defender must never do that.
 //!
 //! ```text
-//!   driver ─Arm─►                    ─► opened, set, petted: Armed, or why not   waited for within a bound
-//!          ─Pet { proved until }─►   ─► petted, if it then still fires in time   never waited for
-//!          ─Disarm─►                 ─► 'V'                                      waited for within a bound
+//!   order    action                                             the caller
+//!   Arm      opens, configures and pets; returns the result     waits with a timeout
+//!   Pet      pets the device, if it would still fire in time    never waits
+//!   Disarm   writes the magic 'V'                               waits with a timeout
 //! ```
 //!
 //! Invariants:
-//! * whether a pet is in time is judged when it is done, not when it was asked for;
-//! * one that is armed too late, when nobody waits any more, is disarmed at once;
-//! * when the last handle goes without a word it stays armed: that is what a crash does, on purpose.
+//! * Whether a pet is still allowed is decided when it is executed, not when it is requested.
+//! * A watchdog that is armed after the caller has timed out is disarmed at once.
+//! * Dropping the last handle without disarming deliberately leaves the watchdog armed, as a crash
+//!   would.
 
 use super::notice::{Happening, Notices};
 use crate::host::now;
@@ -22,10 +24,10 @@ use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::Duration;
 
-/// More than are ever asked of a device that answers.
+/// Capacity of the order queue, which never fills while the device responds.
 const ORDERS_MAX: usize = 8;
 
-/// How long whoever has ended everything waits for the 'V'.
+/// How long `disarm` waits for the magic 'V' to be written.
 const DISARM_MAX: Duration = Duration::from_secs(2);
 
 enum WatchdogOrder {
@@ -34,7 +36,7 @@ enum WatchdogOrder {
     Disarm(SyncSender<()>),
 }
 
-/// A handle on the thread.
+/// A handle to the watchdog thread.
 #[derive(Clone, Debug)]
 pub(super) struct Minder {
     orders: SyncSender<WatchdogOrder>,
@@ -43,10 +45,10 @@ pub(super) struct Minder {
 }
 
 impl Minder {
-    /// Starts the thread; it opens nothing yet.
+    /// Starts the thread without opening the device.
     ///
     /// # Errors
-    /// When the OS has no thread to give.
+    /// Fails if the thread cannot be spawned.
     pub(super) fn start(
         options: WatchdogOptions,
         times: Times,
@@ -69,17 +71,17 @@ impl Minder {
             .name(String::from("watchdog"))
             .stack_size(STACK_BYTES)
             .spawn(move || {
-                // The driver's own refusal says it for all threads.
+                // The driver thread reports a failure on behalf of all threads.
                 let _said_by_the_driver = make_thread_urgent();
                 work.run(&orders_in);
             })?;
         Ok(minder)
     }
 
-    /// Arms it, and waits for that no longer than the bound; what went wrong is told.
+    /// Arms the watchdog, waiting at most `timeout`. A failure is also reported as a notice.
     ///
     /// # Errors
-    /// When it is not armed, or not in time.
+    /// Fails if arming fails or times out.
     pub(super) fn arm(&self, bound: Duration) -> Result<(), NotArmed> {
         let (armed, is_armed) = sync_channel(1);
         self.order(WatchdogOrder::Arm(armed));
@@ -87,7 +89,7 @@ impl Minder {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => error.to_string(),
             Err(_) => {
-                // Behind the arming, if that should come to an end.
+                // Undo the arming in case it completes later.
                 self.order(WatchdogOrder::Disarm(sync_channel(1).0));
                 format!("it was not armed within {bound:?}")
             }
@@ -96,12 +98,13 @@ impl Minder {
         Err(NotArmed)
     }
 
-    /// A round was clean. Never waits.
+    /// Pets the watchdog after a clean round. Never blocks.
     pub(super) fn pet(&self, proved_until: Instant) {
         self.order(WatchdogOrder::Pet { proved_until });
     }
 
-    /// Everything that it guards has ended. Told; waits a little for the device.
+    /// Disarms the watchdog once the guarded workload has stopped. Waits briefly for the device,
+    /// and reports the outcome as a notice.
     pub(super) fn disarm(&self) {
         let (done, is_done) = sync_channel(1);
         self.order(WatchdogOrder::Disarm(done));
@@ -114,7 +117,8 @@ impl Minder {
 
     fn order(&self, order: WatchdogOrder) {
         match self.orders.try_send(order) {
-            // A device that does not answer is not petted: that is what it is for. The thread of a handle lives.
+            // If the queue is full, the device is stuck and is meant to go unpetted. The thread
+            // cannot exit while a handle exists.
             Ok(()) | Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => {}
         }
     }
@@ -124,7 +128,7 @@ impl Minder {
     }
 }
 
-/// It has been told why.
+/// Arming failed. The reason has already been reported as a notice.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct NotArmed;
 
@@ -135,7 +139,7 @@ fn failure(options: &WatchdogOptions, why: String) -> Happening {
     }
 }
 
-/// The thread's own.
+/// The state of the watchdog thread.
 struct Work {
     options: WatchdogOptions,
     times: Times,
@@ -186,7 +190,7 @@ impl Work {
         }
     }
 
-    /// If it is armed.
+    /// Disarms the watchdog if it is armed.
     fn disarm(&mut self) {
         let Some(armed) = self.armed.take() else {
             return;
@@ -214,7 +218,7 @@ mod tests {
 
     #[test]
     fn a_device_that_does_not_answer_holds_up_nobody() {
-        // A thread that never takes an order, as one that waits in open(2).
+        // Simulates a thread that never takes an order, as if blocked in open(2).
         let (orders, _never_taken) = sync_channel::<WatchdogOrder>(super::ORDERS_MAX);
         let notices = Notices::new();
         let minder = Minder {

@@ -1,23 +1,25 @@
-//! The arbiter: takes a shared disk, keeps it while it is fed, and says for how long that is proved.
+//! The arbiter takes a shared disk, defends it while being fed, and reports until when ownership is
+//! proved.
 //!
 //! ```text
 //!                    ┌────────────── one process ───────────────────────────────────────┐
-//!   service ─feed()─►│ driver: owns the machine ──verbs──► one thread a path ──► disk   │
-//!       ▲            │    │ proved until            ◄─answers──┘                        │
+//!   service ─feed()─►│ driver: owns the machine ──verbs──► one thread per path ──► disk │
+//!       ▲            │    │ proved until          ◄─responses──┘                        │
 //!       │            │    ▼                                                             │
-//!   Ownership ◄──────│ self-stop timer: fences at that point, whatever else hangs       │
+//!   Ownership ◄──────│ self-stop timer: fences at that time, even if all else hangs     │
 //!                    └──────────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! The decisions are those of [`quorum_core::arbitration`]; this module gives them a clock (CLOCK_BOOTTIME),
+//! [`quorum_core::arbitration`] makes the decisions. This module adds a clock (CLOCK_BOOTTIME),
 //! threads, serials that survive a crash, and a lock that keeps a second arbiter off the nexus.
 //!
 //! Invariants:
-//! * [`Ownership::check`] fails at the proved point by the clock alone, and for good;
-//! * the driver defends only while [`Arbiter::feed`] is called within the self-stop age;
-//! * one arbiter a nexus on a host; the second is refused with the pid of the first;
-//! * every queue is bounded, and nothing that a stop depends on waits for a disk or a file;
-//! * crash-only: dropping an [`Arbiter`] is a crash to the disk. A clean end is [`Arbiter::release`].
+//! * [`Ownership::check`] fails permanently once the proof expires, based on the clock alone.
+//! * The driver defends the disk only while [`Arbiter::feed`] is called within the self-stop age.
+//! * A host runs one arbiter per nexus. A second one fails with the PID of the first.
+//! * Every queue is bounded, and stopping never waits for a disk or a file.
+//! * The design is crash-only: to the disk, dropping an [`Arbiter`] looks like a crash. Use
+//!   [`Arbiter::release`] to stop cleanly.
 //!
 //! ```no_run
 //! use quorum::arbiter::{Arbiter, Settings};
@@ -88,34 +90,35 @@ use std::sync::mpsc::channel;
 use std::sync::{Arc, PoisonError};
 use std::thread::JoinHandle;
 
-/// What an arbiter is told at its start.
+/// The configuration of an arbiter.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// For the machine: protocol, cluster, node, times, policy.
+    /// The state machine's configuration: protocol, cluster, node, timings and policy.
     pub config: Config,
-    /// The disk's world-wide name; the lock and the serials are named after it.
+    /// The disk's WWID, used to name the lock and serial files.
     pub wwid: String,
-    /// What to lock: a name for every nexus that a path stands for, the same by every way to it
-    /// (`scsi::disk::Path::lock_names`). At least one.
+    /// The names of the nexuses to lock, at least one. A nexus must have the same name however it
+    /// is accessed (`scsi::disk::Path::lock_names`).
     pub nexuses: Vec<String>,
-    /// Where the serials are kept: on a disk, not on the arbitrated one. See [`state_dir`].
+    /// The directory for the serials. It must be persistent, and not on the arbitrated disk. See
+    /// [`state_dir`].
     pub state_dir: PathBuf,
-    /// Where the locks are. See [`runtime_dir`].
+    /// The directory for the locks. See [`runtime_dir`].
     pub runtime_dir: PathBuf,
-    /// Arm this watchdog while the disk is held.
+    /// The watchdog to arm while the disk is held.
     pub watchdog: Option<WatchdogOptions>,
 }
 
 /// Why an arbiter did not start. Nothing was sent to the disk.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The nexus is taken on this host.
+    /// A nexus could not be locked, usually because another arbiter on this host has it.
     #[error(transparent)]
     Lock(#[from] LockError),
-    /// The watchdog does not go together with the times.
+    /// The watchdog is incompatible with the timings.
     #[error("the watchdog: {0}")]
     Watchdog(#[from] WatchdogError),
-    /// The OS has no thread or no descriptor to give.
+    /// A thread or a file descriptor could not be created.
     #[error("cannot start: {0}")]
     Host(#[from] std::io::Error),
 }
@@ -134,28 +137,29 @@ pub struct Arbiter {
     timer: Option<JoinHandle<()>>,
 }
 
-/// How an arbiter of a cluster contends.
+/// Options for how a cluster's arbiter contends.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Manner {
-    /// For [`Arbiter::may_take`], once.
+    /// Whether to wait once for [`Arbiter::may_take`] before contending.
     pub(crate) in_line: bool,
-    /// For [`Arbiter::permit`], each time: the disk is one of several.
+    /// Whether to wait for [`Arbiter::permit`] before every take, because the disk belongs to a
+    /// set.
     pub(crate) asks_first: bool,
-    /// The marks of its first key. Later ones come with [`Arbiter::set_marks`].
+    /// The marks of the first key. [`Arbiter::set_marks`] sets those of later keys.
     pub(crate) marks: Option<KeyMarks>,
 }
 
 impl Arbiter {
-    /// Starts to contend for the disk behind these paths, which all lead to one logical unit.
+    /// Starts contending for a disk. All `paths` must lead to the same logical unit.
     ///
     /// If an earlier arbiter of this process still holds a nexus, this call waits for as long as
     /// one command may take.
     ///
     /// # Errors
-    /// [`StartError`].
+    /// See [`StartError`].
     ///
     /// # Panics
-    /// When `settings` names another number of paths than there are, or no nexus.
+    /// Panics if `settings` specifies a different number of paths, or no nexus.
     pub fn start(
         paths: Vec<Box<dyn Reservations>>,
         settings: Settings,
@@ -163,14 +167,15 @@ impl Arbiter {
         Self::start_over(paths, None, settings, Manner::default())
     }
 
-    /// As [`Self::start`], with a quorum log: a disk that was handed over in it ([`Self::park`]) is taken without a
-    /// wait, and after a power loss it tells whether the term is still this owner's ([`Self::claimed`]).
+    /// Like [`Self::start`], but with a quorum log. A disk that the log marks as parked
+    /// ([`Self::park`]) is taken without a wait. After a power loss, the log shows whether the term
+    /// still belongs to this owner ([`Self::claimed`]).
     ///
     /// # Errors
-    /// [`StartError`].
+    /// See [`StartError`].
     ///
     /// # Panics
-    /// As [`Self::start`].
+    /// See [`Self::start`].
     pub fn start_with_log(
         paths: Vec<Box<dyn Reservations>>,
         log: Box<dyn QuorumLog>,
@@ -179,13 +184,14 @@ impl Arbiter {
         Self::start_over(paths, Some(log), settings, Manner::default())
     }
 
-    /// As [`Self::start_with_log`], to register, and to take nothing before [`Self::may_take`].
+    /// Like [`Self::start_with_log`], but only registers, and does not take the disk until
+    /// [`Self::may_take`] is called.
     ///
     /// # Errors
-    /// [`StartError`].
+    /// See [`StartError`].
     ///
     /// # Panics
-    /// As [`Self::start`].
+    /// See [`Self::start`].
     pub fn start_in_line(
         paths: Vec<Box<dyn Reservations>>,
         log: Box<dyn QuorumLog>,
@@ -216,8 +222,9 @@ impl Arbiter {
         if settings.watchdog.is_some() {
             watchdog::has_room(&times)?;
         }
-        // Every path's thread keeps all locks: a nexus is free again when its last command has come back.
-        // Two paths may stand for one nexus (all of a host's to an NVMe namespace): it is locked once.
+        // Every path's thread holds all locks, so a nexus is free only after its last command has
+        // returned. Paths may share a nexus, as all of a host's paths to an NVMe namespace do, so
+        // each name is locked once.
         let nexuses: BTreeSet<&String> = settings.nexuses.iter().collect();
         let deadline = now() + times.command_bound + times.lateness;
         let locks = nexuses
@@ -305,26 +312,29 @@ impl Arbiter {
         Ok(arbiter)
     }
 
-    /// What happens, as it happens. The stream ends with the arbiter.
+    /// Returns the stream of notices, which closes when the arbiter stops.
     #[must_use]
     pub fn notices(&self) -> Notices {
         self.notices.clone()
     }
 
-    /// The present term of ownership, or the last one, which is fenced; none before the first.
+    /// Returns the current term's ownership, or the last term's, which is fenced. Returns `None`
+    /// before the first term.
     #[must_use]
     pub fn ownership(&self) -> Option<Ownership> {
         self.tenure.present()
     }
 
-    /// Whoever is served is well and wants the arbiter to go on. Never blocks, and wakes nobody: the next round asks for it.
+    /// Signals that the service is healthy and the arbiter should keep defending. Never blocks or
+    /// wakes a thread, because the next round reads the timestamp.
     pub fn feed(&self) {
         self.wishes.fed(now());
     }
 
-    /// Give the disk back and unregister, or stop contending. Never blocks; the end is told by a notice.
+    /// Releases the disk and unregisters, or stops contending. Never blocks; a notice reports
+    /// completion.
     ///
-    /// Everything that writes has ended before: from here on ownership is void.
+    /// All writers must have stopped first, because this call revokes ownership immediately.
     pub fn release(&self) {
         if let Some(ownership) = self.tenure.present() {
             ownership.revoke();
@@ -333,33 +343,34 @@ impl Arbiter {
         self.alarm.ring();
     }
 
-    /// The service has claimed the quorum log: this is the claim's incarnation. After a power loss the disk is taken
-    /// again only while the log still says so.
+    /// Records the incarnation of the service's claim on the quorum log. After a power loss, the
+    /// disk is retaken only if the log still has this claim.
     pub fn claimed(&self, incarnation: u64) {
         let mut claimed = self.claimed.lock().unwrap_or_else(PoisonError::into_inner);
         *claimed = Some(incarnation);
     }
 
-    /// Another node says that it has parked: a contender looks for the mark now, and not at its next turn. What counts
-    /// is the mark; to be told of one that is not there does no harm. Never blocks.
+    /// Makes a contender check for the parked mark now instead of at its next turn, because another
+    /// node reported parking. Only the mark counts, so a false report is harmless. Never blocks.
     pub fn handed_over(&self) {
         self.wishes.handed_over.store(true, Ordering::Release);
         self.alarm.ring();
     }
 
-    /// Contend from now on: [`Self::start_in_line`]. Never blocks.
+    /// Lets an arbiter created by [`Self::start_in_line`] start contending. Never blocks.
     pub fn may_take(&self) {
         self.wishes.may_take.store(true, Ordering::Release);
         self.alarm.ring();
     }
 
-    /// An arbiter that [is ready](quorum_core::arbitration::Event::is_ready) may take the disk. Never blocks.
+    /// Allows an arbiter that [is ready](quorum_core::arbitration::Event::is_ready) to take the
+    /// disk. Never blocks.
     pub fn permit(&self) {
         self.wishes.permit.store(true, Ordering::Release);
         self.alarm.ring();
     }
 
-    /// From now on this node's keys say whether a network leads to it. Never blocks.
+    /// Sets whether this node's future keys mark it as connected to a network. Never blocks.
     pub fn is_reached(&self, is_reached: bool) {
         let (now, no_more) = if is_reached {
             (&self.wishes.is_reached, &self.wishes.is_unreached)
@@ -370,7 +381,7 @@ impl Arbiter {
         now.store(true, Ordering::Release);
     }
 
-    /// From now on this node's keys carry these marks. Never blocks.
+    /// Sets the marks of this node's future keys. Never blocks.
     pub fn set_marks(&self, marks: KeyMarks) {
         let before = self.wishes.marks.swap(marks.to_bits(), Ordering::AcqRel);
         self.wishes.has_marks.store(true, Ordering::Release);
@@ -379,19 +390,21 @@ impl Arbiter {
         }
     }
 
-    /// The disk was reset, as the host's kernel tells: in SCSI-2 mode an owner reserves it again at once. Never blocks.
+    /// Reports that the kernel saw a reset of the disk. In SCSI-2 mode, an owner reserves the disk
+    /// again at once. Never blocks.
     pub fn disk_was_reset(&self) {
         self.wishes.disk_was_reset.store(true, Ordering::Release);
         self.alarm.ring();
     }
 
-    /// Has the kernel tell of every reset of this device, `HOST:CHANNEL:TARGET:LUN`, for as long as the arbiter lives.
+    /// Subscribes to the kernel's reset events for `device` (`HOST:CHANNEL:TARGET:LUN`), for the
+    /// arbiter's lifetime.
     ///
-    /// In SCSI-2 mode a reset opens the disk until its owner has reserved it again, and the attention that tells of it goes to
-    /// whichever command of this host comes first: mostly not to one of the arbiter's.
+    /// In SCSI-2 mode, a reset opens the disk until the owner reserves it again. The unit attention
+    /// goes to this host's next command, which is usually not one of the arbiter's.
     ///
     /// # Errors
-    /// When the kernel's messages cannot be heard.
+    /// Fails if the kernel's events cannot be received.
     pub fn hear_of_resets(&self, device: &str) -> std::io::Result<()> {
         uevents::listen(
             device,
@@ -400,8 +413,9 @@ impl Arbiter {
         )
     }
 
-    /// Hand over: the mark has been sent to the log ([`crate::log::park`]), whatever came of it. The arbiter stops and
-    /// leaves the disk held, for whoever reads the mark. Never blocks; the end is told by a notice.
+    /// Hands the disk over. Call this after sending the mark to the log ([`crate::log::park`]),
+    /// whatever the outcome. The arbiter stops and leaves the disk reserved for the node that reads
+    /// the mark. Never blocks; a notice reports completion.
     pub fn park(&self) {
         if let Some(ownership) = self.tenure.present() {
             ownership.revoke();
@@ -410,32 +424,34 @@ impl Arbiter {
         self.alarm.ring();
     }
 
-    /// Everything that the watchdog guards has ended, although the disk was lost: it need not fire.
+    /// Disarms the watchdog after a loss of the disk. Call this only once the guarded workload has
+    /// stopped.
     pub fn disarm_watchdog(&self) {
         self.watchdog.iter().for_each(Minder::disarm);
     }
 
-    /// Descriptors of the locks on the nexuses, for what is started because the disk is ours.
+    /// Returns descriptors of the nexus locks, to pass to processes that run because this node owns
+    /// the disk.
     ///
-    /// The lock is free when the last descriptor of it is closed. A child that has one therefore keeps the
-    /// next arbiter of this host off the nexus for as long as it lives, although this process was killed.
-    /// They are closed on exec: a child inherits one when FD_CLOEXEC is cleared.
+    /// A lock is released when its last descriptor is closed. A child that has one therefore keeps
+    /// this host's next arbiter off the nexus until the child exits, even if this process is
+    /// killed. The descriptors are closed on exec, so clear FD_CLOEXEC to let a child inherit them.
     ///
     /// # Errors
-    /// When there is no descriptor to be had.
+    /// Fails if no file descriptor is available.
     pub fn lock_descriptors(&self) -> std::io::Result<Vec<OwnedFd>> {
         self.locks.iter().map(NexusLock::descriptor).collect()
     }
 
-    /// For the threads of every other device by which commands are sent on these nexuses, such as the log's
-    /// ([`crate::lun::Lun::accompany`]): they are urgent, and the locks are kept until their last command is back,
-    /// though this arbiter has ended before.
+    /// Returns a hook for the threads of other devices that use these nexuses, such as the log's
+    /// ([`crate::lun::Lun::accompany`]). The hook gives them real-time priority, and holds the
+    /// locks until their last command returns, even after this arbiter has stopped.
     #[must_use]
     pub fn companion(&self) -> Companion {
         path::companion(&self.locks)
     }
 
-    /// Waits for the end; why it came. `None` when the driver itself broke.
+    /// Waits for the arbiter to stop and returns the reason, or `None` if the driver panicked.
     #[must_use]
     pub fn join(mut self) -> Option<Stopped> {
         let driver = self.driver.take()?;
@@ -443,13 +459,13 @@ impl Arbiter {
     }
 }
 
-/// As a crash: it stops defending at once and leaves the disk as it is.
+/// Behaves like a crash: stops defending at once and leaves the disk as it is.
 impl Drop for Arbiter {
     fn drop(&mut self) {
         self.wishes.abandon.store(true, Ordering::Release);
         self.alarm.ring();
         if let Some(driver) = self.driver.take() {
-            // Broken or not, it has ended.
+            // The thread has exited, whether or not it panicked.
             let _ended = driver.join();
         }
         self.tenure.end();

@@ -1,12 +1,14 @@
-//! File names made of what a disk, a cluster or a nexus is called.
+//! Builds file names from the names of disks, clusters and nexuses.
 //!
-//! Invariants: two different lists of names never share a file name (but for a 64-bit hash collision of
-//! names too long to be spelled out); the file name has no slash, no dot in front, at most 200 bytes.
+//! Different lists of names never share a file name, barring a 64-bit hash collision between
+//! truncated names. A file name has no slash, no leading dot, and at most 200 bytes.
 
-/// The longest name that is spelled out; NAME_MAX is 255, and a suffix follows.
+/// Maximum length of a file name before it is truncated and hashed. NAME_MAX is 255, and a suffix
+/// may follow.
 const SPELLED_MAX: usize = 180;
 
-/// `kind`, then the names, each with everything but letters, digits, `-` and `_` written as `%xx`.
+/// Joins `kind` and `names`, escaping all bytes of the names except letters, digits, `-` and `_` as
+/// `%xx`.
 pub(super) fn file_name(kind: &str, names: &[&str]) -> String {
     let mut spelled = String::from(kind);
     for name in names {
@@ -27,7 +29,7 @@ pub(super) fn file_name(kind: &str, names: &[&str]) -> String {
     format!("{spelled}~{hash:016x}")
 }
 
-/// FNV-1a, 64 bits: the same on every host and in every version.
+/// Computes 64-bit FNV-1a, which is stable across hosts and versions.
 fn fnv1a(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)

@@ -1,8 +1,9 @@
-//! What an arbiter tells: the machine's events and the driver's own, in one bounded queue.
+//! An arbiter's notices: the events of the machine and of the driver, in one bounded queue.
 //!
 //! Invariants:
-//! * telling never blocks the arbiter: when nobody listens, the oldest notices go and are counted;
-//! * the last notice of all is [`Event::Stopped`] of the machine, and it is never lost.
+//! * Emitting never blocks the arbiter. If the queue is full, the oldest notices are dropped and
+//!   counted.
+//! * The final notice is the machine's [`Event::Stopped`], and it is never lost.
 
 use super::serials::SerialNotice;
 use super::stall::Stall;
@@ -14,85 +15,90 @@ use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// About half an hour of defence rounds of the default profile: far more than any listener is late.
+/// Queue capacity: about half an hour of defence rounds in the default profile, far more than any
+/// listener lags.
 const KEPT_MAX: usize = 4096;
 
-/// Something that happened, and when.
+/// An event with its timestamp.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Notice {
-    /// On CLOCK_BOOTTIME.
+    /// The time of the event, on CLOCK_BOOTTIME.
     pub at: Instant,
-    /// What.
+    /// The event.
     pub what: Happening,
 }
 
-/// What happened.
+/// An event reported by an arbiter.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Happening {
-    /// The machine says so.
+    /// An event of the state machine.
     Arbitration(Event),
-    /// Where the key serials come from, when that is out of the ordinary.
+    /// An unusual condition in the allocation of key serials.
     Serials(SerialNotice),
-    /// The host refused something that makes the defender punctual; it goes on without.
+    /// The host denied a facility that keeps the defender on time. The arbiter continues without
+    /// it.
     Unprivileged {
-        /// What was refused: "locked memory", "real-time priority".
+        /// The denied facility: "locked memory" or "real-time priority".
         what: &'static str,
-        /// Why, and the privilege or limit that would allow it.
+        /// The reason, and the privilege or limit that is needed.
         why: String,
     },
-    /// The disk took longer for an answer than the times allow for: they are too fast for it.
+    /// A response took longer than the timings allow, so they are too tight for this disk.
     Slow {
-        /// Over which path.
+        /// The path that carried the command.
         path: PathId,
-        /// How long it took.
+        /// The measured response time.
         took: Duration,
-        /// The times' round trip, and the lateness of this host that they allow for.
+        /// The configured round trip plus this host's allowed lateness.
         allowed: Duration,
     },
-    /// A path has not come back within its bound: its thread is given up until it does.
+    /// A command has not returned within its timeout. Its path is unusable until the command
+    /// returns.
     PathHung {
-        /// Which.
+        /// The hung path.
         path: PathId,
-        /// The verb it hangs in.
+        /// The name of the hung command.
         verb: &'static str,
     },
-    /// The path came back.
+    /// A hung path's command has returned.
     PathBack {
-        /// Which.
+        /// The recovered path.
         path: PathId,
-        /// How long after its bound.
+        /// How long after its timeout the command returned.
         late_by: Duration,
     },
-    /// This host stood still, or its clock was set: an owner proves again before the next write.
+    /// This host stalled or its clock was set. An owner proves ownership again before the next
+    /// write.
     Stalled(Stall),
     /// The self-stop timer fenced the owner, without waiting for the machine.
     SelfStopTimer {
-        /// How late the timer itself was.
+        /// How late the timer fired.
         late_by: Duration,
     },
     /// The watchdog is armed.
     WatchdogArmed {
-        /// Its device.
+        /// The watchdog device.
         path: PathBuf,
         /// The timeout that was read back.
         timeout: Duration,
-        /// It cannot be disarmed again (nowayout).
+        /// Whether the watchdog cannot be disarmed (nowayout).
         no_way_out: bool,
     },
-    /// The watchdog could not be used; the disk is given back.
+    /// A watchdog operation failed. If arming failed, the disk is released.
     WatchdogFailed {
-        /// Its device.
+        /// The watchdog device.
         path: PathBuf,
-        /// Why.
+        /// The reason for the failure.
         why: String,
     },
     /// The watchdog is disarmed.
     WatchdogDisarmed,
-    /// Nobody listened: so many notices are lost.
+    /// This many notices were dropped because the queue was full.
     Missed(u64),
 }
 
-/// The listener's end. Clones share one queue: each notice goes to one of them.
+/// The receiving end of the notice queue. Clones share the queue, and each notice goes to only one
+/// of them.
 #[derive(Clone, Debug)]
 pub struct Notices(Arc<Shared>);
 
@@ -115,7 +121,8 @@ impl Notices {
         Self(Arc::default())
     }
 
-    /// The next notice; blocks until there is one. `None` when the arbiter has ended and all is told.
+    /// Blocks until the next notice. Returns `None` once the arbiter has stopped and the queue is
+    /// empty.
     #[must_use]
     pub fn next(&self) -> Option<Notice> {
         let mut queue = self.lock();
@@ -138,8 +145,8 @@ impl Notices {
         }
     }
 
-    /// Clean rounds are told no more, several a second in good times: [`Ownership::last_proof`](super::Ownership::last_proof)
-    /// says as much to whoever looks now and then.
+    /// Suppresses the notices of clean rounds, which normally arrive several times a second. Poll
+    /// [`Ownership::last_proof`](super::Ownership::last_proof) for the same information.
     pub fn leave_out_rounds(&self) {
         self.lock().without_rounds = true;
     }

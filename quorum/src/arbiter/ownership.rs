@@ -1,16 +1,16 @@
-//! What an owner shows before it writes: an [`Ownership`], good until the point to which it is proved.
+//! [`Ownership`], the time-limited proof that an owner checks before it writes.
 //!
 //! ```text
-//!   Held ──► Owner          proved_until moves on with every clean round
-//!     └───────┴──► Fenced   by the self-stop timer, by the machine, or simply by the clock: for good
+//!   Held ──► Owner          every clean round extends proved_until
+//!     └───────┴──► Fenced   permanently, by the self-stop timer, the machine or the clock
 //! ```
 //!
 //! Invariants:
-//! * `check` compares with the clock itself, so it fails in time even if every thread of the arbiter hangs;
-//! * `proved_until` never moves back, and never moves again once it is fenced;
-//! * while the disk is taken again after a power loss `check` fails, although the proof may still last;
-//! * after the host stood still `check_before_write` waits until ownership was proved again;
-//! * a term's ownership that was fenced is never valid again: the next term is another value.
+//! * `check` reads the clock itself, so it fails on time even if every arbiter thread hangs.
+//! * `proved_until` never decreases, and never changes after fencing.
+//! * `check` fails while the disk is retaken after a power loss, even if the proof has not expired.
+//! * After a host stall, `check_before_write` waits until ownership is proved again.
+//! * A fenced ownership never becomes valid again. The next term gets a new value.
 
 use crate::host::now;
 use quorum_core::Instant;
@@ -19,22 +19,24 @@ use scsi::reservation::Key;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How far the owner may go.
+/// The stage of ownership, which determines what the owner may do.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Stage {
-    /// The disk refuses everybody else: what only the disk has to fence (its log) may be read.
+    /// The disk rejects all other nodes. Data that needs only the disk's fencing, such as its log,
+    /// may be read.
     Held,
-    /// Whatever the disk cannot fence may start.
+    /// Services that the disk cannot fence may start.
     Owner,
 }
 
-/// The disk is not ours any more, or that is not proved any more. Write nothing, acknowledge nothing.
+/// Ownership is lost or no longer proved. The caller must not write or acknowledge anything.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("fenced: {} (it was until {proved_until})", if *.retaking { "ownership is not proved while the disk is taken again after a power loss" } else { "ownership is not proved any more" })]
 pub struct Fenced {
-    /// The point up to which it had been proved.
+    /// The expiry of the last proof.
     pub proved_until: Instant,
-    /// Not for good: the disk lost its reservation in a power loss, and is being taken again.
+    /// Whether the condition is temporary, because the disk lost its reservation in a power loss
+    /// and is being retaken.
     pub retaking: bool,
 }
 
@@ -56,7 +58,7 @@ struct State {
     key: Option<Key>,
     stage: Stage,
     proved_until: Instant,
-    /// So long after the last clean round the proof runs out.
+    /// How long a proof lasts after its clean round.
     self_stop: Duration,
     /// How long the disk took for the last clean round.
     round: Option<Duration>,
@@ -64,11 +66,11 @@ struct State {
     handed_over: bool,
     fenced: Option<FencedBy>,
     retaking: bool,
-    /// The host stood still, and nothing has been proved since.
+    /// Whether the host has stalled since the last proof.
     stalled: bool,
-    /// When the arbiter last looked at its clocks.
+    /// When the arbiter last checked its clocks for a stall.
     looked_at: Instant,
-    /// It does so at least this often, if the host does not stand still.
+    /// Longest interval between two clock checks on a host that is not stalled.
     look_within: Duration,
 }
 
@@ -85,21 +87,21 @@ impl State {
     }
 }
 
-/// Who fenced it for good.
+/// The cause of permanent fencing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum FencedBy {
-    /// The arbiter at a loss, or the service, which gives the disk back.
+    /// The arbiter lost the disk, or the service released it.
     Word,
-    /// Nobody proved it in time.
+    /// The proof was not renewed in time.
     Age,
 }
 
-/// What became of a further proof.
+/// The result of extending a proof.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Extension {
-    /// Ownership is proved up to the new point.
+    /// Ownership is proved until the new time.
     Extended,
-    /// Ownership had been given up: nobody needs the proof.
+    /// Ownership was already revoked, so the proof is not needed.
     GivenUp,
     /// The proof came too late, and is void.
     TooLate,
@@ -132,10 +134,12 @@ impl Ownership {
         }
     }
 
-    /// May the bearer still act as the owner? Ask after the preparation and before every act.
+    /// Checks that the caller may still act as the owner. Call this immediately before every
+    /// action, after preparing it.
     ///
     /// # Errors
-    /// [`Fenced`], and from then on always, unless it says `retaking`: then until the disk is taken again.
+    /// Returns [`Fenced`]. The error is permanent unless `retaking` is set, in which case it lasts
+    /// until the disk is retaken.
     pub fn check(&self) -> Result<(), Fenced> {
         let (state, at) = (self.lock(), now());
         if state.retaking || state.is_fenced(at) {
@@ -144,11 +148,11 @@ impl Ownership {
         Ok(())
     }
 
-    /// As [`Self::check`], for who is about to write: after the host stood still it blocks until ownership was proved
-    /// again, at most until the proof runs out. Without a stall it does not block.
+    /// Like [`Self::check`], for use before a write. After a host stall, blocks until ownership is
+    /// proved again or the proof expires. Does not block otherwise.
     ///
     /// # Errors
-    /// [`Fenced`].
+    /// Returns [`Fenced`] if ownership is not proved.
     pub fn check_before_write(&self) -> Result<(), Fenced> {
         let mut state = self.lock();
         loop {
@@ -156,7 +160,7 @@ impl Ownership {
             if state.retaking || state.is_fenced(at) {
                 return Err(state.why(at));
             }
-            // The arbiter may not have run yet since the host goes on: it has not looked when it should have.
+            // If the clock check is overdue, the arbiter may not have run yet since a stall ended.
             let unseen = at.saturating_since(state.looked_at) > state.look_within;
             if !state.stalled && !unseen {
                 return Ok(());
@@ -170,65 +174,69 @@ impl Ownership {
         }
     }
 
-    /// The key that holds the disk; none in SCSI-2 mode. It changes when the disk lost power and was
-    /// taken again.
+    /// Returns the key that holds the disk, or `None` in SCSI-2 mode. The key changes when the disk
+    /// is retaken after a power loss.
     #[must_use]
     pub fn key(&self) -> Option<Key> {
         self.lock().key
     }
 
-    /// Counts the terms of this arbiter, from one. It is no epoch: only a log can give that.
+    /// Returns this arbiter's term number, starting at one. This is not an epoch, which only a log
+    /// can provide.
     #[must_use]
     pub const fn term(&self) -> u64 {
         self.term
     }
 
-    /// How far the owner may go.
+    /// Returns the stage of ownership.
     #[must_use]
     pub fn stage(&self) -> Stage {
         self.lock().stage
     }
 
-    /// The point on CLOCK_BOOTTIME (see [`super::now`]) up to which ownership is proved.
+    /// Returns when the proof expires, on CLOCK_BOOTTIME (see [`super::now`]).
     #[must_use]
     pub fn proved_until(&self) -> Instant {
         self.lock().proved_until
     }
 
-    /// When the last clean round was sent that completed: how old the proof is. It stays readable after the end.
+    /// Returns the send time of the last completed clean round, which gives the proof's age.
+    /// Remains available after the term ends.
     #[must_use]
     pub fn last_proof(&self) -> Instant {
         let state = self.lock();
         state.proved_until - state.self_stop
     }
 
-    /// How long the disk took for the last clean round of this term; none before the first.
+    /// Returns the duration of this term's last clean round, or `None` before the first.
     #[must_use]
     pub fn last_round(&self) -> Option<Duration> {
         self.lock().round
     }
 
-    /// The latest moment at which an earlier owner can have sent a clean round that completed. Whatever others were allowed on
-    /// its word, for a while after such a round, is over when that while has passed from here.
+    /// Returns the latest time at which an earlier owner can have sent a clean round that
+    /// completed. Any lease based on such a round has expired once its duration has passed from
+    /// this time.
     ///
-    /// In SCSI-2 mode it moves on until [`Stage::Owner`]: ask again then.
+    /// In SCSI-2 mode the value advances until [`Stage::Owner`], so read it again then.
     #[must_use]
     pub fn earlier_owner_until(&self) -> Instant {
         self.lock().earlier_owner_until
     }
 
-    /// The owner before had parked the disk: it had ended all that it ran, and so had every one before it.
+    /// Returns whether the previous owner parked the disk, which means that all earlier owners had
+    /// stopped their workloads.
     #[must_use]
     pub fn was_handed_over(&self) -> bool {
         self.lock().handed_over
     }
 
-    /// Blocks until ownership is proved beyond `seen`; the new point, or [`Fenced`].
+    /// Blocks until ownership is proved beyond `seen`, and returns the new expiry.
     ///
-    /// For whoever has to hand the proof on, such as to the keeper of a command.
+    /// Use this to forward proofs, for example to the keeper of a command.
     ///
     /// # Errors
-    /// [`Fenced`] when no further proof will come.
+    /// Returns [`Fenced`] if no further proof will come.
     pub fn wait_for_proof_beyond(&self, seen: Instant) -> Result<Instant, Fenced> {
         let mut state = self.lock();
         loop {
@@ -239,7 +247,7 @@ impl Ownership {
             if state.proved_until > seen {
                 return Ok(state.proved_until);
             }
-            // At least a millisecond, so that a wake-up a little early does not spin.
+            // Wait at least a millisecond, so that an early wake-up does not spin.
             let left = state.proved_until.saturating_since(at);
             let waited = self
                 .shared
@@ -249,7 +257,7 @@ impl Ownership {
         }
     }
 
-    /// Ownership is proved up to here, unless it is fenced already: that stays so.
+    /// Extends the proof to `until`, unless ownership is already fenced.
     pub(super) fn extend(&self, until: Instant) -> Extension {
         let mut state = self.lock();
         if state.fenced == Some(FencedBy::Word) {
@@ -266,26 +274,26 @@ impl Ownership {
         Extension::Extended
     }
 
-    /// An owner whose last clean round is so old stops itself.
+    /// Sets the age of the last clean round at which the owner stops itself.
     pub(super) fn stopping_after(self, self_stop: Duration) -> Self {
         self.lock().self_stop = self_stop;
         self
     }
 
-    /// What is known of the owners before.
+    /// Records what is known about earlier owners.
     pub(super) fn succeeds(&self, succession: Succession) {
         let mut state = self.lock();
         state.earlier_owner_until = succession.earlier_owner_until;
         state.handed_over = succession.handed_over;
     }
 
-    /// The arbiter looks at its clocks at least this often.
+    /// Sets the longest expected interval between the arbiter's clock checks.
     pub(super) fn looked_at_every(self, span: Duration) -> Self {
         self.lock().look_within = span;
         self
     }
 
-    /// The arbiter has looked at its clocks, and found that the host stood still, or did not.
+    /// Records a clock check, and whether it found a stall.
     pub(super) fn looked(&self, at: Instant, stalled: bool) {
         let mut state = self.lock();
         let unseen = at.saturating_since(state.looked_at) > state.look_within;
@@ -296,7 +304,7 @@ impl Ownership {
         }
     }
 
-    /// Ownership was proved by what was sent after the last stall.
+    /// Clears the stall flag after a proof that was sent after the last stall.
     pub(super) fn proved_again(&self) {
         let mut state = self.lock();
         if std::mem::take(&mut state.stalled) {
@@ -308,11 +316,11 @@ impl Ownership {
         self.lock().key = Some(key);
     }
 
-    /// The disk is being taken again, or is so no more.
+    /// Sets whether the disk is being retaken.
     pub(super) fn set_retaking(&self, retaking: bool) {
         let before = std::mem::replace(&mut self.lock().retaking, retaking);
         if before != retaking {
-            // Who waits for a proof before it writes may stand in the way of what takes the disk again.
+            // Wake any writer that waits for a proof, because it may block the retake.
             self.shared.changed.notify_all();
         }
     }
@@ -321,7 +329,7 @@ impl Ownership {
         self.lock().stage = Stage::Owner;
     }
 
-    /// Fences for good, whatever the clock says.
+    /// Fences permanently, regardless of the clock.
     pub(super) fn revoke(&self) {
         let mut state = self.lock();
         if state.fenced.is_none() {
@@ -330,7 +338,8 @@ impl Ownership {
         }
     }
 
-    /// Fences for good if the proof has run out: the self-stop timer's act. True when this call did it.
+    /// Fences permanently if the proof has expired, on behalf of the self-stop timer. Returns
+    /// whether this call fenced.
     pub(super) fn expire(&self, at: Instant) -> bool {
         let mut state = self.lock();
         if state.fenced.is_some() || !state.is_fenced(at) {
@@ -341,13 +350,14 @@ impl Ownership {
         true
     }
 
-    /// When the proof runs out; none when it is fenced for good.
+    /// Returns when the proof expires, or `None` if ownership is permanently fenced.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let state = self.lock();
         state.fenced.is_none().then_some(state.proved_until)
     }
 
-    /// No code panics while it holds this lock; should one do so all the same, the state is whole.
+    /// Locks the state, ignoring poisoning. No code panics under this lock, and the state would
+    /// stay consistent if any did.
     fn lock(&self) -> MutexGuard<'_, State> {
         self.shared
             .state
@@ -390,7 +400,7 @@ mod tests {
         assert_eq!(ownership.last_proof(), proved_at);
     }
 
-    /// Asks on a thread of its own; what comes of it.
+    /// Calls `check_before_write` on another thread, and returns a channel for the result.
     fn about_to_write(ownership: &Ownership) -> Receiver<Result<(), Fenced>> {
         let (answer_in, answer) = channel();
         let ownership = ownership.clone();
@@ -404,7 +414,7 @@ mod tests {
         assert_eq!(ownership.check_before_write(), Ok(()));
         ownership.looked(now(), true);
         let answer = about_to_write(&ownership);
-        // A look that finds nothing more is no proof.
+        // A clock check without a stall is not a proof.
         ownership.looked(now(), false);
         assert_eq!(answer.try_recv(), Err(TryRecvError::Empty));
         ownership.proved_again();

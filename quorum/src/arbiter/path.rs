@@ -1,12 +1,15 @@
-//! One thread a path: it performs verbs, one at a time, and can hang without taking anybody along.
+//! One thread per path, which executes commands one at a time and can hang without blocking other
+//! threads.
 //!
 //! Invariants:
-//! * a path is given one command at a time; the order of the machine is kept;
-//! * `sent_at` is read right before the command goes to the device: what comes back is at least that new;
-//! * when a command has not come back at its bound and a grace, it is answered with "outcome unknown",
-//!   and until it does come back every further one is answered "not sent, busy";
-//! * every thread that may sit in a command of the path is urgent, and keeps the locks on the nexuses until
-//!   that command is back: the verbs' own threads too, which this one gives up at the bound.
+//! * A path gets one command at a time, in the machine's order.
+//! * `sent_at` is read just before the command goes to the device, so the response is at least that
+//!   recent.
+//! * A command that has not returned after its timeout and a grace period completes with "outcome
+//!   unknown". Until it does return, all further commands complete with "not sent, busy".
+//! * Every thread that may block in a command has real-time priority, and holds the nexus locks
+//!   until the command returns. This includes the device's own threads, which this thread abandons
+//!   on timeout.
 
 use super::alarm::Alarm;
 use super::lock::NexusLock;
@@ -23,26 +26,28 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, SyncSender, sync_channel};
 use std::time::Duration;
 
-/// A device keeps the caller's bound by itself; this is for one whose own thread is late.
+/// Extra time beyond a command's timeout. A device enforces the timeout itself, but its thread may
+/// run late.
 const GRACE: Duration = Duration::from_millis(50);
 
-/// A machine has a command or two under way on a path; more would be a fault of its own.
+/// Capacity of a path's queue. The machine has one or two commands in flight per path, so an
+/// overflow is a bug.
 const QUEUED_MAX: usize = 16;
 
-/// A verb on its way to the device.
+/// A command waiting to be sent to the device.
 struct QueuedVerb {
     id: CommandId,
     verb: Verb,
     bound: Duration,
 }
 
-/// A verb that has come back.
+/// A command that has returned from the device.
 pub(super) struct Done {
     path: PathId,
     id: CommandId,
     sent_at: Instant,
     took: Duration,
-    /// A reset: the times allow for it by themselves.
+    /// Whether the command is a reset, for which the timings have a separate allowance.
     is_reset: bool,
     exchange: Exchange,
 }
@@ -55,14 +60,14 @@ enum State {
         given_up_at: Instant,
         handed_at: Instant,
     },
-    /// The command was answered for; its thread is still in it.
+    /// The command was reported as timed out, but the thread is still blocked in it.
     Hung {
         id: CommandId,
         given_up_at: Instant,
     },
 }
 
-/// The driver's end of a path.
+/// The driver's handle to a path.
 pub(super) struct Path {
     id: PathId,
     orders: SyncSender<QueuedVerb>,
@@ -71,10 +76,11 @@ pub(super) struct Path {
 }
 
 impl Path {
-    /// Starts the path's thread. It ends when the `Path` is dropped and its last command is back.
+    /// Starts the path's thread, which exits once the `Path` is dropped and its last command has
+    /// returned.
     ///
     /// # Errors
-    /// When the OS has no thread to give.
+    /// Fails if the thread cannot be spawned.
     pub(super) fn start(
         id: PathId,
         reservations: Box<dyn Reservations>,
@@ -88,7 +94,7 @@ impl Path {
             .stack_size(STACK_BYTES)
             .spawn(move || {
                 work(id, reservations, &locks, &orders_in, &done, &alarm);
-                // Whatever of the verbs is on other threads has them still.
+                // Device threads with commands in flight still hold the locks.
                 drop(locks);
             })?;
         Ok(Self {
@@ -99,7 +105,7 @@ impl Path {
         })
     }
 
-    /// Performs a verb; an input when it is answered at once.
+    /// Queues a command. Returns an input for the machine if the command fails immediately.
     pub(super) fn perform(&mut self, id: CommandId, verb: Verb, bound: Duration) -> Option<Input> {
         match self.state {
             State::Hung { .. } => return Some(not_sent(id, Unsent::Busy)),
@@ -114,7 +120,8 @@ impl Path {
         None
     }
 
-    /// A command came back; an input unless it had been answered for already.
+    /// Handles a returned command. Returns an input for the machine, unless the command had already
+    /// timed out.
     pub(super) fn done(&mut self, done: Done, notices: &Notices) -> Option<Input> {
         let answered_for = match self.state {
             State::Working { id, .. } if id == done.id => false,
@@ -139,7 +146,7 @@ impl Path {
         })
     }
 
-    /// When the command under way is to be answered for.
+    /// Returns when the command in flight times out.
     pub(super) fn given_up_at(&self) -> Option<Instant> {
         match self.state {
             State::Working { given_up_at, .. } => Some(given_up_at),
@@ -147,7 +154,7 @@ impl Path {
         }
     }
 
-    /// Answers for the command under way, and for those behind it, if its time has come.
+    /// Fails the command in flight and all queued ones, if its deadline has passed.
     pub(super) fn give_up(&mut self, at: Instant, notices: &Notices) -> Vec<Input> {
         let State::Working {
             id,
@@ -210,17 +217,18 @@ fn not_sent(id: CommandId, why: Unsent) -> Input {
     }
 }
 
-/// Makes a thread urgent, and has it keep the locks for as long as it lives.
+/// Returns a hook that gives a thread real-time priority and holds the locks for the thread's
+/// lifetime.
 pub(super) fn companion(locks: &Arc<Vec<NexusLock>>) -> Companion {
     let locks = Arc::clone(locks);
     Arc::new(move || {
-        // The driver's own refusal says it for all threads.
+        // The driver thread reports a failure on behalf of all threads.
         let _said_by_the_driver = make_thread_urgent();
         Box::new(Arc::clone(&locks))
     })
 }
 
-/// The path's thread.
+/// Runs the path's thread.
 fn work(
     path: PathId,
     mut reservations: Box<dyn Reservations>,
@@ -229,7 +237,7 @@ fn work(
     done: &Sender<Done>,
     alarm: &Alarm,
 ) {
-    // The driver's own refusal says it for all threads.
+    // The driver thread reports a failure on behalf of all threads.
     let _said_by_the_driver = make_thread_urgent();
     reservations.accompany(companion(locks));
     while let Ok(order) = orders.recv() {
@@ -251,18 +259,18 @@ fn work(
 }
 
 impl Done {
-    /// On which path.
+    /// Returns the path that executed the command.
     pub(super) const fn path(&self) -> PathId {
         self.path
     }
 
-    /// How long the disk took, of an answer within a round trip: not of a reset.
+    /// Returns the response time of a successful command other than a reset.
     pub(super) fn took(&self) -> Option<Duration> {
         let answered = matches!(self.exchange.answer, Answer::Done(_));
         (answered && !self.is_reset).then_some(self.took)
     }
 
-    /// What came back.
+    /// Returns the response.
     pub(super) const fn exchange(&self) -> &Exchange {
         &self.exchange
     }
@@ -280,7 +288,7 @@ mod tests {
     use std::sync::mpsc::{Receiver, Sender, channel};
     use std::time::Duration;
 
-    /// Answers each verb when the test says so, whatever the bound.
+    /// A device that responds only when the test signals it, ignoring the timeout.
     struct Held(Receiver<()>);
 
     impl Reservations for Held {

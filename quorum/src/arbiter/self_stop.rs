@@ -1,7 +1,8 @@
-//! The self-stop timer: fences the owner when its proof has run out, whatever else hangs.
+//! The self-stop timer, which fences the owner when its proof expires, even if all other threads
+//! hang.
 //!
-//! Its thread touches no disk, no file and no machine; it waits for one point on CLOCK_BOOTTIME, which the
-//! defender moves on with every clean round.
+//! The timer's thread uses no disk, file or state machine. It waits for a single deadline on
+//! CLOCK_BOOTTIME, which the defender extends with every clean round.
 
 use super::alarm::Alarm;
 use super::notice::{Happening, Notices};
@@ -12,7 +13,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 
-/// The present term, as the defender, the timer and the service share it.
+/// The current term, shared by the defender, the timer and the service.
 #[derive(Debug)]
 pub(super) struct Tenure {
     slot: Mutex<Slot>,
@@ -33,23 +34,23 @@ impl Tenure {
         })
     }
 
-    /// The present term, or the last one, which is fenced.
+    /// Returns the current term's ownership, or the last term's, which is fenced.
     pub(super) fn present(&self) -> Option<Ownership> {
         self.lock().present.clone()
     }
 
-    /// A new term begins.
+    /// Starts a new term.
     pub(super) fn begin(&self, ownership: Ownership) {
         self.lock().present = Some(ownership);
         self.alarm.ring();
     }
 
-    /// The proof has moved on, or is void.
+    /// Wakes the timer after the proof was extended or revoked.
     pub(super) fn changed(&self) {
         self.alarm.ring();
     }
 
-    /// The arbiter ends: fences what is left, and ends the timer.
+    /// Revokes any remaining ownership and stops the timer, because the arbiter is stopping.
     pub(super) fn end(&self) {
         let mut slot = self.lock();
         slot.ended = true;
@@ -65,10 +66,11 @@ impl Tenure {
     }
 }
 
-/// Starts the timer; it ends with the tenure. `defender` is woken when it has fenced.
+/// Starts the timer, which runs until `SharedTerm::end` is called. It wakes `defender` after
+/// fencing.
 ///
 /// # Errors
-/// When the OS has no thread to give.
+/// Fails if the thread cannot be spawned.
 pub(super) fn start(
     tenure: Arc<Tenure>,
     notices: Notices,
@@ -78,7 +80,7 @@ pub(super) fn start(
         .name(String::from("self-stop"))
         .stack_size(STACK_BYTES)
         .spawn(move || {
-            // The driver's own refusal says it for all threads.
+            // The driver thread reports a failure on behalf of all threads.
             let _said_by_the_driver = make_thread_urgent();
             guard(&tenure, &notices, &defender);
         })

@@ -1,18 +1,20 @@
-//! Key serials that were never used before, across restarts and crashes.
+//! Allocates key serials that are unique across restarts and crashes.
 //!
 //! ```text
 //!   state_dir/serials+CLUSTER+NODE+WWID:   "next 4711 check 16772504\n"
-//!   take a block:  lock ─► read ─► write NAME.new, fsync ─► rename ─► fsync directory ─► use the block
+//!   allocation:  lock ─► read ─► write NAME.new, fsync ─► rename ─► fsync directory ─► use
 //! ```
 //!
-//! The file is a high-water mark: everything below was handed out to somebody, used or not. `check` is
-//! the mark's complement in 24 bits.
+//! The file holds a high-water mark: all lower serials have been allocated, whether or not they
+//! were used. `check` is the mark's 24-bit complement.
 //!
 //! Invariants:
-//! * a block is used only after the mark above it is durable;
-//! * a mark that is missing, damaged or cannot be saved is replaced by a random one from the OS, and said;
-//! * a mark below a serial of this node that is registered on the disk was restored from a backup: the
-//!   next block starts above it; where no whole block fits above it, at random, once a process.
+//! * A block is used only after the mark above it is durable.
+//! * A mark that is missing, damaged or cannot be saved is replaced by a random one from the OS,
+//!   and this is reported.
+//! * If this node has a registered serial above the mark, the mark was restored from a backup. The
+//!   next block starts above that serial. If no whole block fits there, it starts at a random
+//!   value, once per process.
 
 use super::names::file_name;
 use crate::host::random::random_u32;
@@ -22,61 +24,64 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
-/// A key has 24 bits for its serial.
+/// The largest serial, because a key has 24 bits for it.
 pub(super) const SERIAL_MAX: u32 = 0x00ff_ffff;
 
-/// One block: twice what a machine wants in reserve. 131,000 starts use each serial once.
+/// Number of serials per block: twice the machine's reserve. The range lasts for 131,000 starts.
 const BLOCK: u32 = 128;
 
-/// Something out of the ordinary about the serials.
+/// An unusual condition during serial allocation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SerialNotice {
-    /// There was no mark: the first start for this disk, or the file was lost. Begun at random.
+    /// There was no mark, because this is the first start for the disk or the file was lost.
+    /// Allocation starts at a random value.
     BegunAtRandom {
-        /// Where the mark is kept now.
+        /// The newly created mark file.
         path: PathBuf,
         /// The first serial.
         first: u32,
     },
-    /// The mark could not be read. Begun anew at random.
+    /// The mark could not be read. Allocation restarts at a random value.
     Unreadable {
-        /// Where.
+        /// The mark file.
         path: PathBuf,
-        /// Why.
+        /// The reason for the failure.
         why: String,
         /// The first serial.
         first: u32,
     },
-    /// The mark could not be saved: serials are random, in this process only.
+    /// The mark could not be saved. Serials start at a random value and are tracked only in this
+    /// process.
     NotSaved {
-        /// Where.
+        /// The mark file.
         path: PathBuf,
-        /// Why.
+        /// The reason for the failure.
         why: String,
         /// The first serial.
         first: u32,
     },
-    /// A key of this node with a serial not yet handed out is registered: the mark was restored from a
-    /// backup, or the node's number is used twice.
+    /// A registered key of this node has a serial that was not allocated yet. Either the mark was
+    /// restored from a backup, or two nodes have the same number.
     Behind {
         /// The serial that is registered.
         registered: u32,
         /// The mark that was found.
         mark: u32,
     },
-    /// All serials have been used once; begun anew at random.
+    /// The range is exhausted. Allocation restarts at a random value.
     WrappedAround {
         /// The first serial.
         first: u32,
     },
 }
 
-/// The store of one (cluster, node, disk).
+/// The serial allocator for one combination of cluster, node and disk.
 #[derive(Debug)]
 pub(super) struct Serials {
     dir: PathBuf,
     name: String,
-    /// Nothing below was handed out by this process; the only mark when none can be saved.
+    /// The end of the last block that this process allocated. Acts as the mark if none can be
+    /// saved.
     next_here: Option<u32>,
 }
 
@@ -94,10 +99,11 @@ impl Serials {
         }
     }
 
-    /// A block that was never handed out, above `registered`, the highest serial of this node on the disk.
+    /// Allocates an unused block above `registered`, which is this node's highest serial on the
+    /// disk.
     ///
     /// # Errors
-    /// Only when not even the OS has random numbers to give.
+    /// Fails only if the OS cannot provide random numbers.
     pub(super) fn take(
         &mut self,
         registered: Option<u32>,
@@ -111,7 +117,7 @@ impl Serials {
                     Some(next) if next + BLOCK <= SERIAL_MAX => next,
                     Some(_) | None => random_serial().map_err(SaveError::into_io)?,
                 };
-                // Without a mark nothing is known of the past but what is registered.
+                // Without a mark, the registered serial is the only record of earlier use.
                 let first = above(first, registered).unwrap_or(first);
                 notices.push(SerialNotice::NotSaved {
                     path: self.path(),
@@ -129,13 +135,14 @@ impl Serials {
         notices: &mut Vec<SerialNotice>,
     ) -> Result<Block, SaveError> {
         std::fs::create_dir_all(&self.dir)?;
-        // Two arbiters of one node over two nexuses share the mark: one at a time.
+        // Two arbiters of one node on different nexuses share the mark, so serialize them.
         let _turn = self.lock()?;
         let mut first = self.mark(notices)?;
         if let Some(next) = self.next_here {
             first = first.max(next);
         }
-        // A process that has begun anew at random since, stays below what is registered at the end of the range.
+        // A process that has already wrapped around stays below a serial registered at the end of
+        // the range.
         let is_above = |next: u32| registered.is_some_and(|registered| registered >= next);
         if let (Some(registered), true) = (registered, is_above(first)) {
             match above(first, Some(registered)) {
@@ -156,7 +163,7 @@ impl Serials {
         Ok(self.hand_out(first))
     }
 
-    /// The mark in the file, or a random one.
+    /// Reads the mark from the file, falling back to a random one.
     fn mark(&self, notices: &mut Vec<SerialNotice>) -> Result<u32, SaveError> {
         let path = self.path();
         let mut text = String::new();
@@ -218,7 +225,7 @@ impl Serials {
     }
 }
 
-/// Why a mark was not saved; without randomness there is nothing to fall back to.
+/// An error from saving the mark. There is no fallback if random numbers are unavailable.
 enum SaveError {
     File(io::Error),
     Random(io::Error),
@@ -238,7 +245,8 @@ impl SaveError {
     }
 }
 
-/// `first`, or the serial after `registered`; none where no whole block follows it.
+/// Returns the greater of `first` and the serial after `registered`, or `None` if a whole block
+/// does not fit there.
 fn above(first: u32, registered: Option<u32>) -> Option<u32> {
     let wanted = registered.map_or(first, |registered| first.max(registered + 1));
     (wanted + BLOCK <= SERIAL_MAX).then_some(wanted)
@@ -263,10 +271,10 @@ fn parse_mark(text: &str) -> Option<u32> {
     ((1..=SERIAL_MAX).contains(&mark) && mark_text(mark) == text).then_some(mark)
 }
 
-/// A serial from the OS that leaves room above it.
+/// Returns a random serial with room above it.
 fn random_serial() -> Result<u32, SaveError> {
     let random = random_u32().map_err(SaveError::Random)?;
-    // In the lower half, so that millions of serials follow before it wraps.
+    // Use the lower half, so that millions of serials remain before the range wraps.
     Ok(1 + random % (SERIAL_MAX / 2))
 }
 
@@ -334,7 +342,8 @@ mod tests {
     fn a_serial_registered_at_the_end_of_the_range_never_makes_a_block_come_twice() {
         let dir = TestDir::new("end");
         std::fs::write(store(&dir).path(), mark_text(100)).unwrap();
-        // The registration may be a stranger's, and stay: every process begins at random, once.
+        // The registration may be foreign and never go away, so each process picks a random start
+        // once.
         for registered in [SERIAL_MAX, SERIAL_MAX - BLOCK + 1] {
             let mut process = store(&dir);
             let ((first, count), notices) = process.take(Some(registered)).unwrap();

@@ -1,44 +1,47 @@
-//! What made this host stand still, told apart from a peer that died: by three clocks and the timers' lateness.
+//! Detects host stalls and their causes, as distinct from a dead peer, using three clocks and timer
+//! lateness.
 //!
-//! | seen | cause |
-//! |---|---|
-//! | CLOCK_BOOTTIME went on and CLOCK_MONOTONIC did not | the host was suspended |
-//! | a wake-up long after its time, or a thread that did not run between two of them | it was too busy, or stopped |
-//! | CLOCK_REALTIME moved against the other two | the clock was set: after a pause of a virtual machine in which its clocks stood still, this may be the only trace |
+//! * If CLOCK_BOOTTIME advanced and CLOCK_MONOTONIC did not, the host was suspended.
+//! * If the thread woke late, or did not run between two wake-ups, it was starved or stopped.
+//! * If CLOCK_REALTIME moved relative to the other two, the clock was set. This may be the only
+//!   trace of a virtual machine that was paused along with its clocks.
 //!
-//! Whatever it was, what was proved before it is proved again before the next write ([`super::Ownership::check_before_write`]).
+//! After any stall, ownership is proved again before the next write
+//! ([`super::Ownership::check_before_write`]).
 //!
-//! It never decides about ownership: the times do, with CLOCK_BOOTTIME.
+//! Stall detection never decides ownership. Only the deadlines on CLOCK_BOOTTIME do.
 
 use crate::host::now;
 use nix::time::ClockId;
 use quorum_core::Instant;
 use std::time::Duration;
 
-/// Clocks are read one after the other; a suspend takes longer.
+/// Smallest clock difference that counts as a suspend. Reading the clocks in sequence causes
+/// smaller ones.
 const SUSPEND_MIN: Duration = Duration::from_millis(5);
 
-/// A clock that is slewed moves by half a thousandth: in the longest time between two looks not by so much.
+/// Smallest jump that counts as setting the clock. Slewing, at 0.05 %, stays below this between any
+/// two checks.
 const SET_MIN: Duration = Duration::from_millis(100);
 
-/// This host stood still, or its clock was set.
+/// A host stall or a change of the wall clock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Stall {
     /// The host was suspended.
     Suspended {
-        /// For so long.
+        /// The time spent suspended.
         span: Duration,
     },
-    /// A timer came late, or the thread did not get to run.
+    /// A timer fired late, or the thread was not scheduled.
     Late {
-        /// By so much.
+        /// The delay.
         by: Duration,
     },
     /// The wall clock was set.
     ClockSet {
-        /// By so much.
+        /// The size of the jump.
         by: Duration,
-        /// To a later time.
+        /// Whether the clock was set forward.
         forward: bool,
     },
 }
@@ -62,10 +65,10 @@ impl Clocks {
     }
 }
 
-/// Looks at the clocks each time that its thread goes round.
+/// A stall detector, polled in each iteration of its thread.
 #[derive(Debug)]
 pub(super) struct StallWatch {
-    /// A timer may be so late.
+    /// The allowed timer lateness.
     lateness: Duration,
     seen: Clocks,
 }
@@ -78,8 +81,8 @@ impl StallWatch {
         }
     }
 
-    /// What happened since the last look. `due`: the point up to which the thread meant to sleep; none when it did not
-    /// mean to.
+    /// Returns the stalls since the last check. `due` is when the thread intended to wake, or
+    /// `None` if it did not intend to sleep.
     pub(super) fn look(&mut self, due: Option<Instant>) -> impl Iterator<Item = Stall> + use<> {
         let at = Clocks::read();
         let before = std::mem::replace(&mut self.seen, at);
@@ -99,7 +102,7 @@ fn between(
     let ran = at.monotonic.saturating_sub(before.monotonic);
     let slept = span.saturating_sub(ran);
     let suspended = (slept >= SUSPEND_MIN).then_some(Stall::Suspended { span: slept });
-    // The time in suspend is told already.
+    // Exclude the time in suspend, which is reported separately.
     let late = at
         .boot
         .saturating_since(due.unwrap_or(before.boot).max(before.boot))
@@ -144,7 +147,7 @@ mod tests {
     #[test]
     fn a_wake_up_in_time_is_no_stall() {
         assert_eq!(told(clocks(1300, 1200, 5300), Some(1290)), []);
-        // Woken early, by an answer.
+        // The thread is woken early by a response.
         assert_eq!(told(clocks(1100, 1000, 5100), Some(1290)), []);
         assert_eq!(told(clocks(1001, 901, 5001), None), []);
     }
@@ -170,7 +173,7 @@ mod tests {
     fn a_thread_that_did_not_run_though_it_did_not_sleep_stood_still() {
         let late = Stall::Late { by: ms(300) };
         assert_eq!(told(clocks(1300, 1200, 5300), None), [late]);
-        // What was due before the last look was late then.
+        // A deadline before the last check was already reported then.
         assert_eq!(told(clocks(1010, 910, 5010), Some(400)), []);
     }
 

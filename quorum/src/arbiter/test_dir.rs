@@ -1,4 +1,4 @@
-//! A directory for one test, gone when the test ends.
+//! A temporary directory that is removed when its test ends.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -1,7 +1,7 @@
-//! What the kernel tells of a disk's resets.
+//! Listens for the kernel's disk reset events.
 //!
-//! Whichever command of this host comes first after a reset meets its attention, and the others do not hear of it. The SCSI layer
-//! broadcasts each one all the same, as a change of the device (`SDEV_UA=POWER_ON_RESET_OCCURRED`).
+//! After a reset, only this host's first command receives the unit attention. However, the SCSI
+//! layer also broadcasts each one as a device change (`SDEV_UA=POWER_ON_RESET_OCCURRED`).
 
 use super::alarm::Alarm;
 use super::driver::Wishes;
@@ -15,17 +15,18 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-/// The kernel's own messages; udev repeats them to another group.
+/// The multicast group of the kernel's own events. udev repeats them on another group.
 const KERNEL_GROUP: u32 = 1;
-/// Longer than any message: the kernel has 2 KiB for its variables.
+/// Receive buffer size in bytes, which exceeds any message: the kernel allows 2 KiB of variables.
 const MESSAGE_MAX: usize = 8192;
-/// So often the thread looks whether its arbiter lives still, in milliseconds.
+/// Interval at which the thread checks whether its arbiter still exists, in milliseconds.
 const LOOK_EVERY: u16 = 1000;
 
-/// Starts a thread that tells the driver of each reset of this device (`HOST:CHANNEL:TARGET:LUN`) while its arbiter lives.
+/// Starts a thread that notifies the driver of each reset of `device` (`HOST:CHANNEL:TARGET:LUN`),
+/// for the arbiter's lifetime.
 ///
 /// # Errors
-/// When there is no such socket or no thread to be had.
+/// Fails if the socket or the thread cannot be created.
 pub(super) fn listen(device: &str, wishes: Weak<Wishes>, alarm: Arc<Alarm>) -> io::Result<()> {
     let socket = netlink::listen(SockProtocol::NetlinkKObjectUEvent, KERNEL_GROUP)?;
     let device = device.to_owned();
@@ -33,24 +34,24 @@ pub(super) fn listen(device: &str, wishes: Weak<Wishes>, alarm: Arc<Alarm>) -> i
         .name(String::from("resets"))
         .stack_size(STACK_BYTES)
         .spawn(move || {
-            // The driver's own refusal says it for all threads.
+            // The driver thread reports a failure on behalf of all threads.
             let _said_by_the_driver = make_thread_urgent();
             while let Some(wishes) = wishes.upgrade() {
                 if hears_of_reset(&socket, &device) {
                     wishes.disk_was_reset.store(true, Ordering::Release);
                     alarm.ring();
                 }
-                // A host that looks for its devices anew can have ten thousand messages at once.
+                // A device rescan can produce ten thousand messages at once.
                 rest_if_long_at_work();
             }
         })?;
     Ok(())
 }
 
-/// Waits a while for a message; was it one of a reset of this device?
+/// Waits briefly for a message, and returns whether it may indicate a reset of `device`.
 fn hears_of_reset(socket: &OwnedFd, device: &str) -> bool {
     let mut waited_for = [PollFd::new(socket.as_fd(), PollFlags::POLLIN)];
-    // A signal, or no message: the caller comes back.
+    // After a signal or a timeout, the caller retries.
     let _come = poll(&mut waited_for, PollTimeout::from(LOOK_EVERY));
     let mut message = [0; MESSAGE_MAX];
     match recvfrom::<NetlinkAddr>(socket.as_raw_fd(), &mut message) {
@@ -58,13 +59,14 @@ fn hears_of_reset(socket: &OwnedFd, device: &str) -> bool {
         Ok((length, Some(sender))) if sender.pid() == 0 => {
             tells_of_reset(&message[..length], device)
         }
-        // Messages were lost: one of them may have been of a reset.
+        // Messages were lost, and one of them may have been a reset.
         Err(Errno::ENOBUFS) => true,
         Ok(_) | Err(_) => false,
     }
 }
 
-/// Variables as `NAME=VALUE`, each ended by a zero byte, behind a first line.
+/// Returns whether a uevent reports a reset of `device`. A uevent is a header followed by
+/// NUL-terminated `NAME=VALUE` variables.
 fn tells_of_reset(message: &[u8], device: &str) -> bool {
     let mut variables = message.split(|byte| *byte == 0);
     let is_device = |path: &[u8]| {

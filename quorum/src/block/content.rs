@@ -1,11 +1,12 @@
-//! What is on a disk: the one guard of everything that writes over a disk or tries it out.
+//! Detects existing data on a disk. Every command that overwrites or tests a disk relies on this
+//! check.
 //!
-//! Invariant: bytes that are not zero are content, recognised or not.
+//! Invariant: any non-zero byte counts as content, whether or not it is recognised.
 
-/// One signature: what it says, where it stands, its bytes.
+/// A format's description, and the offset and value of its magic bytes.
 struct Signature {
     what: &'static str,
-    /// From the beginning; of a tail signature from the end, counted back.
+    /// The byte offset from the start of the disk, or back from the end for a tail signature.
     offset: usize,
     bytes: &'static [u8],
 }
@@ -76,7 +77,7 @@ const SIGNATURES: [Signature; 47] = [
     sign("a quorum log", 28_672, b"QLOG-SB\0"),
 ];
 
-/// Offsets from the end of the device.
+/// The signatures whose offsets count back from the end of the device.
 const TAIL_SIGNATURES: [Signature; 5] = [
     sign("a GUID partition table (its second copy)", 512, b"EFI PART"),
     sign(
@@ -93,17 +94,18 @@ const TAIL_SIGNATURES: [Signature; 5] = [
     sign("a quorum log (its second copy)", 32_768, b"QLOG-SB\0"),
 ];
 
-/// md's superblocks near the end stand on a multiple of the second number, so far from the end at least as the third.
+/// The md superblocks near the end of a disk, as (description, alignment, minimum distance from the
+/// end).
 const MD_AT_THE_END: [(&str, u64, u64); 2] = [
     ("an md member (1.0)", 4096, 8192),
     ("an md member (0.90)", 65_536, 65_536),
 ];
 const MD_MAGIC: &[u8] = b"\xfc\x4e\x2b\xa9";
 
-/// What bytes are that no signature explains.
+/// The description of content that matches no signature.
 pub const UNKNOWN: &str = "bytes that are not recognised";
 
-/// Bytes from the beginning, and from the end, that hold every signature there is.
+/// Number of bytes at each end of a disk that cover all known signatures.
 pub const WINDOW_BYTES: usize = 1_048_576 + 4096;
 
 const fn sign(what: &'static str, offset: usize, bytes: &'static [u8]) -> Signature {
@@ -114,7 +116,7 @@ const fn sign(what: &'static str, offset: usize, bytes: &'static [u8]) -> Signat
     }
 }
 
-/// What is on a disk of so many bytes, by its first and its last bytes, up to [`WINDOW_BYTES`] of each.
+/// Describes a disk's content, given its size and up to [`WINDOW_BYTES`] from each end.
 pub fn found(head: &[u8], tail: &[u8], disk_bytes: u64) -> Vec<&'static str> {
     let mut found = recognise(head);
     found.extend(recognise_tail(tail, disk_bytes));
@@ -124,17 +126,18 @@ pub fn found(head: &[u8], tail: &[u8], disk_bytes: u64) -> Vec<&'static str> {
     found
 }
 
-/// Is there anything but zeros?
+/// Returns whether any byte is non-zero.
 pub fn is_written(bytes: &[u8]) -> bool {
     bytes.iter().any(|byte| *byte != 0)
 }
 
-/// What the beginning of a disk says is on it, each once.
+/// Returns the distinct formats recognised at the start of a disk.
 pub fn recognise(head: &[u8]) -> Vec<&'static str> {
     matching(&SIGNATURES, head, Some)
 }
 
-/// What the end of a disk says is on it, each once. `tail` ends where the disk ends.
+/// Returns the distinct formats recognised at the end of a disk. `tail` must end where the disk
+/// ends.
 fn recognise_tail(tail: &[u8], disk_bytes: u64) -> Vec<&'static str> {
     let mut found = matching(&TAIL_SIGNATURES, tail, |back| tail.len().checked_sub(back));
     for (what, multiple, back) in MD_AT_THE_END {
@@ -167,8 +170,8 @@ fn matching(
     found
 }
 
-/// INCOMPAT_MMP of an ext4 superblock: multi-mount protection writes to the disk every few seconds and
-/// waits for others that do.
+/// Returns whether an ext4 superblock has INCOMPAT_MMP. Multi-mount protection writes to the disk
+/// every few seconds, and waits for other hosts that do so.
 pub fn has_multi_mount_protection(head: &[u8]) -> bool {
     const SUPERBLOCK: usize = 1024;
     const INCOMPAT: usize = SUPERBLOCK + 0x60;

@@ -1,14 +1,17 @@
-//! Whether a file system still lives on a block device, wherever it is mounted, and who keeps it.
+//! Detects whether a block device still has a live file system, wherever it is mounted, and what
+//! keeps it busy.
 //!
-//! `umount` returns when a mount is gone, not when the file system is. A mount in another namespace (a container), a
-//! working directory or an open file keeps it alive: it goes on writing, and a later mount of the same device is the
-//! same file system again, with the pages of an earlier term. No table that this process reads need show it.
+//! `umount` returns when the mount is gone, which may be before the file system is. A mount in
+//! another namespace (a container), a working directory or an open file keeps the file system
+//! alive. It then continues to write, and a later mount of the device reuses it, with cached pages
+//! from an earlier term. It may appear in no table that this process can read.
 //!
-//! The kernel knows: a file system claims its block device, as do device mapper, md and swap, and an open with `O_EXCL`
-//! is refused as long as anybody else has a claim. Plain opens claim nothing, so neither an arbiter nor a log on the
-//! device is in the way.
+//! The kernel does know: file systems, device mapper, md and swap all claim their block device, and
+//! an open with `O_EXCL` fails while another claim exists. A plain open makes no claim, so an
+//! arbiter or a log on the device does not interfere.
 //!
-//! Who keeps it is told as far as `/proc` shows it. That is for people; nothing is decided by it.
+//! The device's users are listed as far as `/proc` shows them. That list is only for messages, and
+//! no decision depends on it.
 
 use super::mounts::{Mount, Table, other_namespaces};
 use nix::unistd::Pid;
@@ -19,19 +22,20 @@ use std::path::Path;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-/// Between two looks: another's look claims the device, too, for a moment.
+/// Interval between two probes. Another process's probe also claims the device briefly.
 const BETWEEN: Duration = Duration::from_millis(100);
 
-/// How many keepers are named.
+/// Maximum number of users listed in a message.
 const NAMED_MAX: usize = 4;
 
-/// A search of `/proc` can hang, in a file system whose server is gone.
+/// Timeout for searching `/proc`, which can hang on a file system whose server is gone.
 const SEARCH_MAX: Duration = Duration::from_secs(2);
 
-/// Who has claimed the device, in words; none if nobody has. It is looked at so many times before it counts as claimed.
+/// Describes what has claimed the device, or returns `None` if it is free. The device counts as
+/// claimed only if all `looks` probes find it busy.
 ///
 /// # Errors
-/// When the device cannot be opened for another reason: then nobody knows.
+/// Fails if the device cannot be opened for another reason, in which case its state is unknown.
 pub fn claimed(device: &Path, looks: u32) -> io::Result<Option<String>> {
     for look in 1..=looks.max(1) {
         if !is_claimed(device)? {
@@ -48,10 +52,10 @@ pub fn claimed(device: &Path, looks: u32) -> io::Result<Option<String>> {
     )))
 }
 
-/// Has anybody claimed the device at this moment?
+/// Returns whether the device is currently claimed.
 ///
 /// # Errors
-/// The same.
+/// Fails if the device cannot be opened for another reason.
 pub fn is_claimed(device: &Path) -> io::Result<bool> {
     let mut options = OpenOptions::new();
     options
@@ -64,7 +68,7 @@ pub fn is_claimed(device: &Path) -> io::Result<bool> {
     }
 }
 
-/// Who keeps what is on the device, in words.
+/// Describes the mounts, devices and processes that keep the device busy.
 pub fn keepers(device: &Path) -> String {
     let (found_in, found) = channel();
     let device = device.to_owned();
@@ -84,7 +88,7 @@ pub fn keepers(device: &Path) -> String {
     words
 }
 
-/// Whoever has something open of the file system that is on this device, but this process and the first.
+/// Returns the processes that use the device's file system, except this process and PID 1.
 #[must_use]
 pub fn processes(device: &Path) -> Vec<Pid> {
     let Ok(number) = fs::metadata(device).map(|node| node.rdev()) else {
@@ -104,26 +108,29 @@ pub fn processes(device: &Path) -> Vec<Pid> {
         .collect()
 }
 
-/// The number that the files of a mounted file system have: on btrfs it is not the device's. None when nothing is mounted
-/// there any more, for the number would be that of the file system around it.
+/// Returns the device number of the files under a mount point, which on btrfs differs from the
+/// block device's. Returns `None` if nothing is mounted there, because the number would be that of
+/// the parent file system.
 fn own_number(at: &Path) -> Option<u64> {
     let around = fs::metadata(at.parent()?).ok()?.dev();
     let inside = fs::metadata(at).ok()?.dev();
     (inside != around).then_some(inside)
 }
 
-/// What is mounted in a place.
+/// The mount at a given path.
 pub use super::mounts::Mount as Mounted;
 
-/// What this process sees mounted in this place, by the kernel's table alone: a file system that hangs is not touched.
+/// Returns the mount that this process sees at `place`. Reads only the kernel's table, so a hung
+/// file system is not touched.
 ///
 /// # Errors
-/// When the table cannot be read.
+/// Fails if the mount table cannot be read.
 pub fn mounted_in(place: &Path) -> io::Result<Option<Mounted>> {
     Ok(Table::own()?.at(place).cloned())
 }
 
-/// The mounts of every namespace, then what stands on the device, then whoever has something of it open.
+/// Lists the device's mounts in all namespaces, then the devices stacked on it, then the processes
+/// that use it.
 fn search(device: &Path) -> Vec<String> {
     let Ok(found) = fs::metadata(device) else {
         return Vec::new();
@@ -135,7 +142,7 @@ fn search(device: &Path) -> Vec<String> {
     let pids = pids();
     let mut keepers = mounts(number, &pids);
     keepers.extend(holders(number));
-    // A file system that was shut down may not tell which one it is.
+    // A file system that was shut down may fail to report its device number.
     let mut silent = Vec::new();
     for pid in pids {
         match use_by(pid, number) {
@@ -159,7 +166,7 @@ pub(crate) fn pids() -> Vec<u32> {
     pids
 }
 
-/// As `4711 (sleep)`.
+/// Formats a process as `4711 (sleep)`.
 pub(crate) fn named(pid: u32) -> String {
     let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
     format!("{pid} ({})", name.trim())

@@ -1,4 +1,4 @@
-//! A block device of this host: what is on it, and who keeps it.
+//! Inspects this host's block devices: their content and their users.
 
 pub mod content;
 pub mod in_use;

@@ -1,4 +1,4 @@
-//! What is mounted where, by the kernel's tables alone: a file system that hangs is not touched.
+//! Reads the kernel's mount tables, without touching file systems that may hang.
 
 use crate::host::mountinfo::unescaped;
 use std::collections::BTreeSet;
@@ -9,31 +9,33 @@ use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-/// How the kernel shows a file system that takes no writes. After an error ext4 has the last two as well as `rw`.
+/// The mount options that mean read-only. After an error, ext4 shows the last two together with
+/// `rw`.
 const READ_ONLY: [&str; 3] = ["ro", "emergency_ro", "shutdown"];
 
 /// One mount.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Mount {
-    /// Its number. No other mount of this host has the same one, in whatever namespace, as long as it is there.
+    /// The mount ID, which is unique across this host's namespaces while the mount exists.
     pub id: u64,
-    /// The mount that it stands on.
+    /// The ID of the parent mount.
     pub parent: u64,
-    /// The number of its file system, which all mounts of that have. For btrfs it is not that of a device.
+    /// The device number shared by all mounts of the file system. For btrfs, it is not that of a
+    /// block device.
     pub file_system: u64,
-    /// Where it is.
+    /// The mount point.
     pub at: PathBuf,
-    /// What the kernel calls its driver.
+    /// The kernel's name for the file system type.
     pub driver: String,
     /// The device, as the kernel's table names it.
     pub source: String,
-    /// The file system takes no writes.
+    /// Whether the file system rejects writes.
     pub is_read_only: bool,
 }
 
 impl Mount {
-    /// Of a line of `mountinfo`.
+    /// Parses a line of `mountinfo`.
     fn parse(line: &str) -> Option<Self> {
         let (mount, file_system) = line.split_once(" - ")?;
         let mut words = mount.split(' ');
@@ -55,7 +57,8 @@ impl Mount {
         })
     }
 
-    /// Is it of the device with this number? btrfs has a number of its own; its source names the device.
+    /// Returns whether the mount is backed by the device with this number. btrfs has its own
+    /// number, so the source is checked too.
     #[must_use]
     pub fn is_on(&self, device: u64) -> bool {
         let is_source = || {
@@ -66,7 +69,7 @@ impl Mount {
         self.file_system == device || is_source()
     }
 
-    /// Is it of this device? None when the device is not there.
+    /// Returns whether the mount is backed by `device`, or `None` if the device does not exist.
     #[must_use]
     pub fn is_of(&self, device: &Path) -> Option<bool> {
         let number = fs::metadata(device).ok()?.rdev();
@@ -74,51 +77,52 @@ impl Mount {
     }
 }
 
-/// All mounts of one namespace, in the order in which they were made: a later one hides what is below it.
+/// The mounts of one namespace, in creation order. A later mount hides earlier ones at the same
+/// path.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Table(Vec<Mount>);
 
 impl Table {
-    /// That of this process.
+    /// Reads this process's mount table.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// Fails if the table cannot be read.
     pub fn own() -> io::Result<Self> {
         fs::read_to_string("/proc/self/mountinfo").map(|text| Self::parse(&text))
     }
 
-    /// That of another one; empty when the process is gone.
+    /// Reads another process's mount table, which is empty if the process has exited.
     #[must_use]
     pub fn of(process: u32) -> Self {
         let text = fs::read_to_string(format!("/proc/{process}/mountinfo"));
         Self::parse(&text.unwrap_or_default())
     }
 
-    /// The text of a `mountinfo`.
+    /// Parses the contents of a `mountinfo` file.
     #[must_use]
     pub fn parse(text: &str) -> Self {
         Self(text.lines().filter_map(Mount::parse).collect())
     }
 
-    /// All of them.
+    /// Returns all mounts.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Mount> {
         self.0.iter()
     }
 
-    /// What is seen in this place.
+    /// Returns the topmost mount at `place`.
     #[must_use]
     pub fn at(&self, place: &Path) -> Option<&Mount> {
         self.iter().rev().find(|mount| mount.at == place)
     }
 
-    /// These mounts and all that stands on them, in an order in which each can be unmounted: the last one first.
+    /// Returns the selected mounts and all their descendants, in unmount order: deepest first.
     #[must_use]
     pub fn with_all_on(&self, is_meant: impl Fn(&Mount) -> bool) -> Vec<&Mount> {
         let meant = self.iter().filter(|mount| is_meant(mount));
         let mut found: Vec<&Mount> = meant.collect();
         let mut known: BTreeSet<u64> = found.iter().map(|mount| mount.id).collect();
         let mut next = 0;
-        // A mount that was moved stands in the table before what it is on.
+        // A mount that was moved may precede its parent in the table.
         while let Some(below) = found.get(next).map(|mount| mount.id) {
             let on_it = self.iter().filter(|mount| mount.parent == below);
             found.extend(on_it.filter(|mount| known.insert(mount.id)));
@@ -130,7 +134,7 @@ impl Table {
         found
     }
 
-    /// So many mounts it stands on.
+    /// Returns the number of a mount's ancestors.
     fn depth(&self, mount: &Mount) -> usize {
         let mut depth = 0;
         let mut one = mount;
@@ -143,7 +147,8 @@ impl Table {
     }
 }
 
-/// One process of each mount namespace of this host, but for the own one, as far as `/proc` shows them.
+/// Returns one process for each mount namespace visible in `/proc`, except this process's
+/// namespace.
 #[must_use]
 pub fn other_namespaces(processes: &[u32]) -> Vec<u32> {
     let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/mnt")).ok();

@@ -1,12 +1,14 @@
-//! Two partitions on a quorum disk: the log, and the rest for a group that runs where the disk's owner is.
+//! Splits a quorum disk into two partitions: the log, and data for a group that runs on the disk's
+//! owner.
 //!
 //! ```text
-//!   0      1 MiB          65 MiB                                        the last MiB
-//!   │ table │ log          │ rest: a file system of the group `quorum:`  │ copy of the table │
+//!   0       1 MiB          65 MiB                                        the last MiB
+//!   │ table │ log          │ rest: a file system of the group `quorum:`  │ backup table │
 //! ```
 //!
-//! The table is a GPT (UEFI 2.10, 5.3), so that every kernel and every tool sees that the disk is not empty, and whose it is. It
-//! is written once, by whoever creates the cluster. A node reads nothing from it; the tools of people find the log by it.
+//! The table is a GPT (UEFI 2.10, 5.3), so every kernel and tool can see that the disk is in use,
+//! and by what. It is written once, when the cluster is created. Nodes do not read it, but operator
+//! tools use it to find the log.
 
 use qlog::{Aligned, Storage};
 use std::io;
@@ -15,42 +17,42 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// Where partitions begin and end.
+/// Alignment of partition boundaries, in bytes.
 const ALIGN: u64 = 1 << 20;
 
-/// A smaller rest is left to the log.
+/// Minimum size of the data partition, in bytes. Less space than this is left to the log.
 const REST_MIN: u64 = 16 << 20;
 
-/// 128 entries of 128 bytes: what every tool expects.
+/// Number of table entries. All tools expect 128 entries of 128 bytes.
 const ENTRIES: u32 = 128;
 const ENTRY_BYTES: u32 = 128;
 const TABLE_BYTES: usize = (ENTRIES * ENTRY_BYTES) as usize;
 const HEADER_BYTES: u32 = 92;
 
-/// The number of the partition behind the log.
+/// The number of the data partition, which follows the log.
 const REST: u32 = 2;
 
-/// The type of a partition that no tool touches (8da63339-0007-60c0-c436-083ac8230908, "reserved").
+/// The "reserved" partition type, which no tool touches (8da63339-0007-60c0-c436-083ac8230908).
 const RESERVED: u128 = 0x0809_23c8_3a08_36c4_60c0_0007_8da6_3339;
 /// The name of the partition with the log.
 const LOG_NAME: &str = "cluster log";
-/// The type of Linux's file systems (0fc63daf-8483-4772-8e79-3d69d8477de4).
+/// The partition type for Linux file systems (0fc63daf-8483-4772-8e79-3d69d8477de4).
 const FILE_SYSTEM: u128 = 0xe47d_47d8_693d_798e_4772_8483_0fc6_3daf;
 
 /// How a disk is laid out.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Layout {
-    /// The bytes of the log.
+    /// The byte range of the log.
     pub log: Range<u64>,
-    /// The bytes behind it.
+    /// The byte range of the data partition.
     pub rest: Range<u64>,
-    /// What to write, and where.
+    /// The writes that create the partition table, as (offset, data).
     pub table: Vec<(u64, Vec<u8>)>,
 }
 
-/// Lays out a disk for a log of so many bytes. `id` is random, and the disk's alone. None when there is no room for more than
-/// the log.
+/// Computes the layout for a log of `log_bytes`. `id` must be random and unique to the disk.
+/// Returns `None` if there is no room for a data partition.
 #[must_use]
 pub fn lay_out(id: u128, disk_bytes: u64, block_bytes: u32, log_bytes: u64) -> Option<Layout> {
     let block = u64::from(block_bytes);
@@ -109,7 +111,7 @@ pub fn lay_out(id: u128, disk_bytes: u64, block_bytes: u32, log_bytes: u64) -> O
     let mut copy = entries.clone();
     copy.resize(copy.len().next_multiple_of(block_bytes as usize), 0);
     copy.extend(header(last, 1, copy_at));
-    // The copy first: a table that is there has one.
+    // Write the backup first, so that a primary table always has one.
     let table = vec![(copy_at * block, copy), (0, head)];
     Some(Layout { log, rest, table })
 }
@@ -118,12 +120,12 @@ fn letters(name: &str) -> Vec<u8> {
     name.encode_utf16().flat_map(u16::to_le_bytes).collect()
 }
 
-/// The bytes of the log on a disk that was laid out so; none on any other.
+/// Returns the log's byte range, or `None` if the disk does not have this layout.
 ///
 /// # Errors
-/// When the disk cannot be read.
+/// Fails if the disk cannot be read.
 pub fn log_of(disk: &dyn Storage) -> io::Result<Option<Range<u64>>> {
-    // The table's header, and the first of its entries, with either size of a block.
+    // Read enough for the header and the first entry, with either block size.
     let mut head = Aligned::zeroed(4 * 4096);
     if disk.region_bytes() < head.len() as u64 {
         return Ok(None);
@@ -148,7 +150,8 @@ pub fn log_of(disk: &dyn Storage) -> io::Result<Option<Range<u64>>> {
     Ok([512, 4096].into_iter().find_map(entry))
 }
 
-/// The first block: for tools that know no GPT one partition has everything.
+/// Builds the protective MBR, which shows tools without GPT support one partition that covers the
+/// disk.
 fn protective(blocks: u64, block_bytes: usize) -> Vec<u8> {
     let mut first = vec![0; block_bytes];
     let covered = u32::try_from(blocks - 1).unwrap_or(u32::MAX);
@@ -159,16 +162,19 @@ fn protective(blocks: u64, block_bytes: usize) -> Vec<u8> {
     first
 }
 
-/// The node of the partition behind the log, on the disk with this name. A kernel that has not seen it is asked to look: the table
-/// was written past it, perhaps by another node. None when there is no such partition.
+/// Returns the device node of the data partition on `disk`, or `None` if there is none.
+///
+/// Triggers a rescan if the kernel does not know the partition, because the table was written
+/// without its knowledge, possibly by another node.
 ///
 /// # Errors
-/// When there is no such disk.
+/// Fails if the disk does not exist.
 pub fn rest_of(disk: &Path) -> io::Result<Option<PathBuf>> {
     if let Some(found) = find_rest(disk)? {
         return Ok(Some(found));
     }
-    // Unlike the kernel's own look it does not mind a partition that is in use, and works where the kernel knows no GPT.
+    // Unlike the kernel's own rescan, `partx` tolerates busy partitions and needs no GPT support in
+    // the kernel.
     let mut look = Command::new("partx");
     look.arg("--update").arg(disk).process_group(0);
     let _as_it_is = look.stdin(Stdio::null()).output()?;
@@ -181,7 +187,7 @@ fn find_rest(disk: &Path) -> io::Result<Option<PathBuf>> {
     let disk = Path::new("/sys/class/block").join(name);
     let number = |partition: &Path| -> Option<u32> {
         let read = |file| std::fs::read_to_string(partition.join(file)).ok();
-        // Device mapper has partitions that are devices of their own.
+        // Under device mapper, each partition is a separate device.
         let mapped = || {
             let uuid = read("dm/uuid")?;
             Some(uuid.strip_prefix("part")?.split('-').next()?.to_owned())

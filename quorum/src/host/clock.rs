@@ -1,17 +1,18 @@
-//! The clock of arbitration: CLOCK_BOOTTIME.
+//! The arbitration clock, CLOCK_BOOTTIME.
 //!
-//! It goes on while the machine is suspended, so that an owner that slept wakes up old. It is not set
-//! by anybody. A hypervisor that stops the guest's clock together with the guest is outside of it: there
+//! This clock cannot be set, and keeps running during suspend, so an owner's proof ages while the
+//! host sleeps. It does not help if a hypervisor stops the clock along with the guest. In that case
 //! only the disk fences.
 
 use nix::time::ClockId;
 use quorum_core::Instant;
 use std::time::Duration;
 
-/// The point in time on CLOCK_BOOTTIME that [`crate::arbiter::Ownership`] and every notice are dated with.
+/// Returns the current time on CLOCK_BOOTTIME, the clock of [`crate::arbiter::Ownership`] and of
+/// all notices.
 ///
 /// # Panics
-/// When the kernel has no CLOCK_BOOTTIME (Linux before 2.6.39).
+/// Panics if the kernel lacks CLOCK_BOOTTIME (Linux before 2.6.39).
 #[must_use]
 pub fn now() -> Instant {
     #[expect(

@@ -1,16 +1,16 @@
-//! This host, as an arbiter and the node of a cluster need it.
+//! The operating system facilities that an arbiter and a cluster node need.
 //!
-//! | file | what it is |
+//! | file | provides |
 //! |---|---|
-//! | [`clock`] | what time it is, suspends included |
-//! | [`random`] | random numbers of the kernel |
-//! | [`realtime`] | priority, and memory that stays |
-//! | `panics` | the end of a process whose thread panics |
-//! | `netlink` | what the kernel tells everybody who listens |
-//! | [`places`] | where files are kept |
-//! | `node_files` | the folders of a cluster node, and the name of its quorum disk |
-//! | `mountinfo` | how the kernel spells mount points |
-//! | [`watchdog`] | what resets the machine when nobody else can |
+//! | [`clock`] | a clock that includes time in suspend |
+//! | [`random`] | random numbers from the kernel |
+//! | [`realtime`] | real-time priority and locked memory |
+//! | `panics` | aborting the process when a thread panics |
+//! | `netlink` | the kernel's broadcast events |
+//! | [`places`] | the state and runtime directories |
+//! | `node_files` | a node's directories, and the name of its quorum disk |
+//! | `mountinfo` | unescaping of mount points |
+//! | [`watchdog`] | a reset of the machine as the last resort |
 
 pub(crate) mod clock;
 pub(crate) mod mountinfo;
@@ -24,7 +24,7 @@ pub(crate) mod random;
 pub(crate) mod realtime;
 pub(crate) mod watchdog;
 
-// The path under which it was released.
+// Keeps the import path of earlier releases working.
 #[doc(hidden)]
 pub use crate::arbiter::make_thread_urgent;
 pub use clock::now;

@@ -1,6 +1,6 @@
-//! Paths as `/proc/self/mountinfo` spells them.
+//! Decodes the paths in `/proc/self/mountinfo`.
 
-/// The kernel writes a space, a tab, a line end and a backslash as `\` and three octal digits.
+/// Undoes the kernel's escaping of space, tab, newline and backslash as `\` and three octal digits.
 pub(crate) fn unescaped(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();

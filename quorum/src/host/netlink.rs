@@ -1,4 +1,4 @@
-//! What the kernel tells everybody who listens: changes of devices, interfaces and addresses.
+//! Subscribes to the kernel's broadcasts about devices, interfaces and addresses.
 
 use nix::sys::socket::{
     AddressFamily, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, socket,
@@ -6,10 +6,10 @@ use nix::sys::socket::{
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 
-/// A socket that hears these groups from now on, and never blocks.
+/// Opens a non-blocking socket subscribed to the multicast `groups`.
 ///
 /// # Errors
-/// When the host has no such socket.
+/// Fails if the socket cannot be created or bound.
 pub(crate) fn listen(protocol: SockProtocol, groups: u32) -> io::Result<OwnedFd> {
     let socket = socket(
         AddressFamily::Netlink,

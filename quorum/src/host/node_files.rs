@@ -3,25 +3,26 @@
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-/// The file in the state folder that says which cluster this machine belongs to. The service writes it.
+/// The file in the state directory that records which cluster this machine belongs to. The service
+/// writes it.
 pub(crate) const SEAT_FILE: &str = "seat.json";
 
-/// A longer file was not written by this program.
+/// Size limit of the seat file, in bytes. This program never writes a longer one.
 pub(crate) const SEAT_BYTES_MAX: u64 = 64 * 1024;
 
-/// The folders of a node.
+/// The directories of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Places {
-    /// Its key and its secrets.
+    /// The directory for the node's key and secrets.
     pub config: PathBuf,
-    /// Its copy of the database, its seat, its journal, the serials of its keys.
+    /// The directory for the node's replica, seat, journal and key serials.
     pub state: PathBuf,
-    /// Its sockets and locks: empty after each boot.
+    /// The directory for sockets and locks, which is empty after each boot.
     pub run: PathBuf,
 }
 
 impl Places {
-    /// Those of this host.
+    /// Returns this host's standard directories.
     #[must_use]
     pub fn of_host() -> Self {
         Self {
@@ -31,7 +32,7 @@ impl Places {
         }
     }
 
-    /// Those of a host that is played in this folder.
+    /// Returns the directories of a simulated host rooted at `folder`.
     #[must_use]
     pub fn under(folder: &Path) -> Self {
         Self {
@@ -41,33 +42,34 @@ impl Places {
         }
     }
 
-    /// Where the service answers `qctl`.
+    /// Returns the path of the socket on which the service serves `qctl`.
     #[must_use]
     pub fn socket(&self) -> PathBuf {
         self.run.join("qctl.sock")
     }
 
-    /// Where the service finds its monitor.
+    /// Returns the path of the monitor's socket.
     #[must_use]
     pub fn monitor(&self) -> PathBuf {
         self.run.join("monitor.sock")
     }
 
-    /// Where a file stands for each group that people hold.
+    /// Returns the directory that has one file per held group.
     #[must_use]
     pub fn held(&self) -> PathBuf {
         self.run.join("held")
     }
 
-    /// Where replicated resources keep their state until the next boot.
+    /// Returns the directory in which replicated resources keep state until the next boot.
     pub(crate) fn copies(&self) -> PathBuf {
         self.run.join("copies")
     }
 
-    /// This host's name for its cluster's quorum disk; none if the machine belongs to no cluster.
+    /// Returns this host's name for the quorum disk, or `None` if the machine belongs to no
+    /// cluster.
     ///
-    /// The key `disk` is all that the layers below the service know of the seat file. A monitor outlives upgrades of
-    /// the service, so the key must stay.
+    /// The layers below the service read only the key `disk` of the seat file. A monitor outlives
+    /// upgrades of the service, so that key must never be removed.
     pub(crate) fn quorum_disk(&self) -> io::Result<Option<String>> {
         #[derive(serde::Deserialize)]
         struct Named {

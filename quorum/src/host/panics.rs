@@ -1,10 +1,11 @@
-//! A thread that panics ends its process.
+//! Aborts the process when any thread panics.
 //!
-//! The parts of a node's service have threads of their own, and so have those of a monitor. A service without the one that writes its
-//! log would defend the quorum disk and serve nobody. A monitor without the one that hides an address would leave it here. Whatever takes
-//! the place of a dead process finds its way.
+//! The service and the monitors consist of several threads. A service without its log writer would
+//! defend the quorum disk but serve no requests. A monitor without the thread that withdraws an
+//! address would leave the address on this host. A replacement process, in contrast, can recover
+//! from a crash.
 
-/// From now on, whichever thread it is. For a process that does nothing else.
+/// Installs a panic hook that aborts the whole process. Use it only in a dedicated process.
 pub(crate) fn end_with_any_thread() {
     let tell = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

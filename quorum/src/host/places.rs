@@ -1,47 +1,52 @@
-//! Where an arbiter of this host keeps its files.
+//! The directories in which an arbiter keeps its files.
 //!
-//! | who | state: the serials, on a disk | runtime: the locks, gone with a boot |
-//! |---|---|---|
-//! | root, and whoever may send reservation commands | `/var/lib/qctl` | `/run/qctl` |
-//! | others, who have emulated disks only | `$XDG_STATE_HOME/qctl`, `~/.local/state/qctl` | `$XDG_RUNTIME_DIR/qctl`, `/tmp/qctl-UID` |
+//! The state directory is persistent and holds the serials. The runtime directory holds the locks
+//! and is cleared at boot.
 //!
-//! Invariant: whoever can reach a real disk has one place a host, whatever the environment says. A lock in
-//! two places is no lock: the second arbiter would take the first one's disk as its own, come back to life.
-//! `StateDirectory=qctl` and `RuntimeDirectory=qctl` of a systemd unit are these same places.
+//! * Root, and any process that may send reservation commands, uses `/var/lib/qctl` and
+//!   `/run/qctl`.
+//! * Other users have only emulated disks. They use `$XDG_STATE_HOME/qctl` or `~/.local/state/qctl`
+//!   for state, and `$XDG_RUNTIME_DIR/qctl` or `/tmp/qctl-UID` for locks.
+//!
+//! Invariant: all processes on a host that can reach a real disk use the same directories,
+//! regardless of their environment. With two lock directories, a second arbiter would mistake
+//! itself for a restart of the first and take its disk. A systemd unit's `StateDirectory=qctl` and
+//! `RuntimeDirectory=qctl` are these same directories.
 
 use super::realtime::has_capability;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-/// The bits of the capabilities that let reservation commands through (SG_IO; `IOC_PR_*`, NVMe).
+/// The capability bits that permit reservation commands: this one for SG_IO, and the next for
+/// `IOC_PR_*` and NVMe.
 const CAP_SYS_RAWIO: u32 = 17;
 const CAP_SYS_ADMIN: u32 = 21;
 
-/// For [`crate::arbiter::Settings::state_dir`].
+/// Returns the default for [`crate::arbiter::Settings::state_dir`].
 #[must_use]
 pub fn state_dir() -> PathBuf {
     state_dir_of(reaches_disks(), &|name| std::env::var_os(name))
 }
 
-/// For [`crate::arbiter::Settings::runtime_dir`].
+/// Returns the default for [`crate::arbiter::Settings::runtime_dir`].
 #[must_use]
 pub fn runtime_dir() -> PathBuf {
     runtime_dir_of(reaches_disks(), &|name| std::env::var_os(name))
 }
 
-/// The variable that confines a program to the folder of a simulated host.
+/// The environment variable that confines a program to the directory of a simulated host.
 pub(crate) const HOST_FILES: &str = "QCTL_HOST_FILES";
 
-/// The folder that `QCTL_HOST_FILES` names. It replaces this host's configuration, state and
-/// runtime folders, so that one machine can simulate several hosts.
+/// Returns the directory named by `QCTL_HOST_FILES`. It replaces this host's configuration, state
+/// and runtime directories, so that one machine can simulate several hosts.
 #[must_use]
 pub fn host_files() -> Option<PathBuf> {
     let folder = std::env::var_os(HOST_FILES)?;
     (!folder.is_empty()).then(|| folder.into())
 }
 
-/// The folder `run` in [`host_files`], or else [`runtime_dir`]. Not for the lock of an arbiter on
-/// a real disk, which must not depend on the environment.
+/// Returns the `run` directory in [`host_files`], or else [`runtime_dir`]. Do not use it for the
+/// lock of an arbiter on a real disk, which must not depend on the environment.
 #[must_use]
 pub fn confined_runtime_dir() -> PathBuf {
     host_files().map_or_else(runtime_dir, |folder| folder.join("run"))

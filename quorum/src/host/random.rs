@@ -1,14 +1,15 @@
 #![expect(unsafe_code, reason = "getrandom(2) has no safe call here")]
-//! Random bytes of the OS: by a system call, which needs no descriptor and no file system.
+//! Random numbers from getrandom(2), which needs no file descriptor or file system.
 
 use nix::errno::Errno;
 use std::io;
 
-/// Four bytes. Waits only before the kernel's generator is seeded, early in a boot.
+/// Returns 32 random bits. Blocks only early in boot, before the kernel's generator is seeded.
 pub(crate) fn random_u32() -> io::Result<u32> {
     let mut bytes = [0_u8; 4];
     loop {
-        // SAFETY: the kernel writes at most this many bytes to this live buffer. Up to 256 bytes come whole.
+        // SAFETY: the kernel writes at most `bytes.len()` bytes to this live buffer. Reads of up to
+        // 256 bytes are never partial.
         let got = unsafe { libc::getrandom(bytes.as_mut_ptr().cast(), bytes.len(), 0) };
         match Errno::result(got) {
             Ok(_) => return Ok(u32::from_le_bytes(bytes)),

@@ -2,19 +2,19 @@
     unsafe_code,
     reason = "nix has no call for a thread's scheduling policy"
 )]
-//! What makes the defender punctual: locked memory, a warm stack, priority over ordinary threads.
+//! Keeps the defender on time with locked memory, a pre-faulted stack and real-time priority.
 //!
-//! All of it is best effort: what the host refuses is told once, and the arbiter goes on. Lateness is
-//! measured anyway, and an owner that is too late stops itself, so none of this is needed for safety.
+//! All of this is best effort. If the host denies a request, the arbiter reports that once and
+//! continues. None of it is needed for safety, because lateness is measured and an owner that is
+//! too late stops itself.
 //!
-//! Memory is locked as it is touched (MCL_ONFAULT), not all at once: a program with large mappings
-//! would otherwise pull everything in. Priority is SCHED_FIFO, and where that is refused a nice value;
-//! it is not inherited by children.
+//! Pages are locked when first touched (MCL_ONFAULT), so that large mappings are not loaded in
+//! full. The priority is SCHED_FIFO, with a nice value as the fallback. Children do not inherit it.
 //!
-//! Invariant: a thread with real-time priority sleeps again after a few milliseconds, whatever others do. While it runs no ordinary
-//! thread does on its processor, and two of them can stop a whole host. So one that looks at processes is only
-//! preferred (`make_thread_preferred`), and one to which a network or the kernel gives work without end rests now and then
-//! (`rest_if_long_at_work`).
+//! Invariant: a real-time thread always sleeps again within a few milliseconds. While it runs, no
+//! ordinary thread can use its processor, so two such threads can stall a whole host. A thread that
+//! scans processes therefore gets only a nice value (`make_thread_preferred`), and one that may get
+//! unlimited work from the network or the kernel sleeps periodically (`throttle_if_busy`).
 
 use nix::errno::Errno;
 use nix::sys::mman::{MlockAllFlags, mlockall};
@@ -24,22 +24,22 @@ use std::cell::Cell;
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-/// Above ordinary threads, below the kernel's own real-time threads (50).
+/// The SCHED_FIFO priority, which is below that of the kernel's own real-time threads (50).
 const PRIORITY: libc::c_int = 20;
 
-/// Where real time is refused.
+/// The nice value to use if real-time priority is denied.
 const NICE: libc::c_int = -15;
 
-/// The stack of every thread of the arbiter; a round needs a small part of it.
+/// Stack size of every arbiter thread, in bytes. A round needs only a small part of it.
 pub(crate) const STACK_BYTES: usize = 512 * 1024;
 
-/// How much of the stack is touched before it is needed.
+/// Number of stack bytes to pre-fault.
 const PREFAULT_BYTES: usize = 64 * 1024;
 
 /// The bit of CAP_IPC_LOCK in a capability set.
 const CAP_IPC_LOCK: u32 = 14;
 
-/// The host refused something that needs a privilege.
+/// A request that the host denied for lack of a privilege.
 #[derive(Debug)]
 pub(crate) struct Unprivileged {
     pub(crate) what: &'static str,
@@ -47,14 +47,14 @@ pub(crate) struct Unprivileged {
     pub(crate) why: String,
 }
 
-/// Locks what the process has mapped and will map, as it is touched. Once a process.
+/// Locks the process's current and future pages as they are touched. Needed only once per process.
 pub(crate) fn lock_memory() -> Result<(), Unprivileged> {
     let refused = |why: String| Unprivileged {
         what: "locked memory",
         why,
     };
     let unlimited = raise_limit().unwrap_or(false);
-    // Under a limit MCL_FUTURE would make a later mapping fail, in the middle of a defence.
+    // Under a limit, MCL_FUTURE could make a later mapping fail in the middle of a defence round.
     if !unlimited && !has_capability(CAP_IPC_LOCK) {
         return Err(refused(String::from(
             "it takes CAP_IPC_LOCK, or an unlimited RLIMIT_MEMLOCK (LimitMEMLOCK=infinity)",
@@ -65,7 +65,8 @@ pub(crate) fn lock_memory() -> Result<(), Unprivileged> {
     mlockall(flags).map_err(|errno| refused(errno.to_string()))
 }
 
-/// Raises the soft limit on locked memory to the hard one; is it unlimited now?
+/// Raises the soft limit on locked memory to the hard limit, and returns whether it is now
+/// unlimited.
 fn raise_limit() -> nix::Result<bool> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_MEMLOCK)?;
     if soft != hard {
@@ -74,7 +75,8 @@ fn raise_limit() -> nix::Result<bool> {
     Ok(hard == RLIM_INFINITY)
 }
 
-/// Does the process have this capability in its effective set? False where /proc does not tell.
+/// Returns whether the process has this effective capability. Returns false if `/proc` does not
+/// show it.
 pub(crate) fn has_capability(bit: u32) -> bool {
     let Ok(status) = std::fs::read_to_string("/proc/self/status") else {
         return false;
@@ -86,12 +88,14 @@ pub(crate) fn has_capability(bit: u32) -> bool {
         .is_some_and(|set| set >> bit & 1 == 1)
 }
 
-/// Puts the calling thread above ordinary ones, and touches its stack; threads and processes that it starts are ordinary
-/// again. For the thread that feeds an arbiter, beside the arbiter's own, and for no thread that may work for more than a few
-/// milliseconds without a sleep.
+/// Gives the calling thread real-time priority, and pre-faults its stack. Threads and processes
+/// that it starts have ordinary priority.
+///
+/// Use it for an arbiter's threads and the thread that feeds it, and never for one that may work
+/// for more than a few milliseconds without sleeping.
 ///
 /// # Errors
-/// What was refused, and what it takes.
+/// Returns the denied facility and the privilege needed.
 pub(crate) fn make_thread_urgent() -> Result<(), Unprivileged> {
     prefault_stack();
     let Err(errno) = set_policy(libc::SCHED_FIFO, PRIORITY) else {
@@ -109,29 +113,31 @@ pub(crate) fn make_thread_urgent() -> Result<(), Unprivileged> {
     })
 }
 
-/// Puts the calling thread before ordinary ones, and lets them run all the same. Threads and processes that it starts are ordinary
-/// again. For a thread that has to be punctual, and whose work others can make long.
+/// Raises the calling thread's priority without starving ordinary threads. Threads and processes
+/// that it starts have ordinary priority.
+///
+/// Use it for a thread that must be on time but whose amount of work depends on other processes.
 ///
 /// # Errors
-/// When this process may not.
+/// Fails if the process lacks the privilege.
 pub(crate) fn make_thread_preferred() -> nix::Result<()> {
     set_policy(libc::SCHED_OTHER, 0)?;
     set_nice()
 }
 
-/// An urgent thread that was at work for this long, and hardly slept…
+/// The window over which a real-time thread's processor use is measured.
 const STINT: Duration = Duration::from_millis(3);
 
-/// …lets ordinary threads run for this long.
+/// How long a real-time thread sleeps after a busy window, so that ordinary threads can run.
 const REST: Duration = Duration::from_millis(1);
 
 thread_local! {
-    /// When the present stint of this thread began, and how much processor time the thread had had by then.
+    /// The start of this thread's current window, and its processor time at that point.
     static STINT_BEGAN: Cell<(Instant, Duration)> = Cell::new((Instant::now(), worked()));
 }
 
-/// For an urgent thread to which others can give work without end: sleeps for a moment when it has hardly slept of late. Was that
-/// so?
+/// Sleeps briefly if the calling thread has hardly slept recently, and returns whether it did. Call
+/// this from real-time threads that may get unlimited work.
 pub(crate) fn rest_if_long_at_work() -> bool {
     let (began, worked_before) = STINT_BEGAN.get();
     let lasts = began.elapsed();
@@ -147,9 +153,9 @@ pub(crate) fn rest_if_long_at_work() -> bool {
     is_long
 }
 
-/// The processor time that this thread has had.
+/// Returns the processor time used by this thread.
 fn worked() -> Duration {
-    // Every kernel has this clock. Without it a thread never rests, as before.
+    // Every kernel has this clock. Without it, the thread is simply never throttled.
     let clock = ClockId::CLOCK_THREAD_CPUTIME_ID;
     clock.now().map(Duration::from).unwrap_or_default()
 }
@@ -164,14 +170,14 @@ fn set_policy(policy: libc::c_int, priority: libc::c_int) -> nix::Result<()> {
         sched_priority: priority,
     };
     let policy = policy | libc::SCHED_RESET_ON_FORK;
-    // SAFETY: the pointer is to a live `sched_param` of this frame, which the call only reads; process
-    // zero is the calling thread.
+    // SAFETY: the pointer refers to a live `sched_param` in this stack frame, which the call only
+    // reads. PID zero means the calling thread.
     let result = unsafe { libc::sched_setscheduler(0, policy, &raw const parameter) };
     Errno::result(result).map(drop)
 }
 
 fn set_nice() -> nix::Result<()> {
-    // SAFETY: the call takes plain numbers; on Linux "process" zero is the calling thread.
+    // SAFETY: the call takes only integers. On Linux, "process" zero means the calling thread.
     let result = unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, NICE) };
     Errno::result(result).map(drop)
 }

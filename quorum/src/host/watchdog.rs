@@ -1,17 +1,19 @@
 #![expect(unsafe_code, reason = "the watchdog device is set by ioctls")]
-//! The hardware watchdog: resets this machine when the owner neither proves itself nor stops.
+//! The hardware watchdog, which resets this machine if the owner neither renews its proof nor
+//! stops.
 //!
 //! ```text
-//!   take ─► open ─► set timeout, read back ─► pet at every clean round ─► 'V' and close when all has ended
+//!   take the disk ─► open ─► set and read back the timeout ─► pet after every clean round
+//!                 ─► write 'V' and close once everything has stopped
 //! ```
 //!
 //! Invariants:
-//! * it fires before the moment at which another may own the disk: timeout ≤ self-stop age + stop time,
-//!   less the length of a round, or it is refused;
-//! * it is petted by the thread that defends, only when a round was clean, and only when it then still fires
-//!   in time: a round may take longer than in good times;
-//! * closed without 'V' it stays armed: that is what a crash does, on purpose. A driver that stops its timer however it is
-//!   closed is refused, for it protects nobody from a crash.
+//! * The watchdog fires before another node can own the disk. It is rejected unless timeout ≤
+//!   self-stop age + stop time − the length of a round.
+//! * The defender requests a pet only after a clean round. The pet happens only if the watchdog
+//!   would still fire in time, because a round may take longer than normal.
+//! * Closing the device without 'V', as a crash does, deliberately leaves it armed. A driver that
+//!   stops its timer on any close is rejected, because it gives no protection after a crash.
 
 use nix::errno::Errno;
 use quorum_core::Instant;
@@ -39,59 +41,60 @@ mod ioctl {
     nix::ioctl_read!(get_timeout, b'W', 7, libc::c_int);
 }
 
-/// Its driver stops the timer only after a 'V' (WDIOF_MAGICCLOSE).
+/// WDIOF_MAGICCLOSE: the driver stops the timer only after a 'V'.
 const MAGIC_CLOSE: u32 = 0x0100;
 
-/// Which watchdog, and how.
+/// The configuration of a watchdog.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WatchdogOptions {
-    /// Its device.
+    /// The watchdog device.
     pub path: PathBuf,
-    /// Use it even when it cannot be disarmed again.
+    /// Whether to accept a watchdog that cannot be disarmed.
     pub accept_no_way_out: bool,
 }
 
-/// Why it cannot be used. Nothing was armed, unless the text says so.
+/// Why a watchdog cannot be used. It is not armed, unless the message says otherwise.
 #[derive(Debug, thiserror::Error)]
 pub enum WatchdogError {
-    /// It fires in whole seconds, and none fits between a healthy defender's pets and the budget.
+    /// The timeout must be whole seconds, and no such value lies between a healthy defender's pet
+    /// interval and the budget.
     #[error(
         "no whole number of seconds fits: longer than {longest_gap:?} between two pets in good times, at most \
          {budget:?} until another may own the disk; a slower profile has room for one"
     )]
     NoRoom {
-        /// The longest time between two pets in good times.
+        /// The longest interval between two pets in normal operation.
         longest_gap: Duration,
-        /// The time from a pet until another may own the disk.
+        /// The time from a pet until another node may own the disk.
         budget: Duration,
     },
-    /// It is open elsewhere.
+    /// Another process has the device open.
     #[error("it is open already: {who} may have it")]
     Busy {
-        /// The programs that usually do.
+        /// The programs that typically use the device.
         who: &'static str,
     },
-    /// It could not be disarmed again.
+    /// The watchdog could not be disarmed once armed (nowayout).
     #[error(
         "nowayout is set: once armed it resets this machine even after a clean stop; --watchdog-nowayout-ok accepts that"
     )]
     NoWayOut,
-    /// It could not be opened, set or petted.
+    /// Opening, configuring or petting the device failed.
     #[error("{doing}: {source}")]
     Device {
-        /// What was done.
+        /// The operation that failed.
         doing: &'static str,
-        /// Why not.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
-    /// It took another timeout than it was asked for.
+    /// The device chose an unsuitable timeout instead of the requested one.
     #[error(
         "it was asked for {asked} s and took {took} s, which is too long; it has been disarmed"
     )]
     OtherTimeout {
-        /// In seconds.
+        /// The requested timeout, in seconds.
         asked: libc::c_int,
-        /// In seconds.
+        /// The actual timeout, in seconds.
         took: libc::c_int,
     },
 }
@@ -102,15 +105,15 @@ pub(crate) struct Watchdog {
     device: File,
     /// The timeout that was read back.
     pub(crate) timeout: Duration,
-    /// It cannot be disarmed.
+    /// Whether the watchdog cannot be disarmed (nowayout).
     pub(crate) no_way_out: bool,
 }
 
 impl Watchdog {
-    /// Arms it: it fires unless petted, or disarmed.
+    /// Arms the watchdog, which then fires unless it is petted or disarmed.
     ///
     /// # Errors
-    /// [`WatchdogError`].
+    /// See [`WatchdogError`].
     pub(crate) fn arm(options: &WatchdogOptions, times: &Times) -> Result<Self, WatchdogError> {
         let seconds = timeout_seconds(times)?;
         let no_way_out = has_no_way_out(&options.path);
@@ -129,12 +132,12 @@ impl Watchdog {
         }
         let took = watchdog.set_timeout(seconds);
         match took {
-            // A shorter one is no danger to the disk; but it must not fire on a healthy defender.
+            // A shorter timeout is safe for the disk, but must not fire on a healthy defender.
             Ok(took) if took <= seconds && fits(took, times) => {
                 watchdog.timeout = whole_seconds(took);
                 match watchdog.pet() {
                     Ok(()) => Ok(watchdog),
-                    // Closed as it is, it would reset a machine that owns nothing.
+                    // Closing without disarming would reset a machine that owns nothing.
                     Err(error) => {
                         watchdog.disarm()?;
                         Err(error)
@@ -155,27 +158,28 @@ impl Watchdog {
         }
     }
 
-    /// Starts its time over.
+    /// Restarts the watchdog's timer.
     pub(crate) fn pet(&mut self) -> Result<(), WatchdogError> {
         self.device.write_all(b"1").map_err(device("petting it"))
     }
 
-    /// Does a pet now, with a proof up to this point, leave it to fire before another may own the disk?
+    /// Returns whether the watchdog, if petted at `at`, would still fire before another node may
+    /// own the disk.
     ///
-    /// The budget at arming counts with a round in good times; this is for one that took longer.
+    /// The budget used for arming assumes a normal round. This check covers slower ones.
     pub(crate) fn may_be_petted(&self, at: Instant, proved_until: Instant, times: &Times) -> bool {
         at + self.timeout <= proved_until + times.stop_time
     }
 
-    /// The magic close: it does not fire any more, unless it has no way out.
+    /// Disarms the watchdog with the magic close, which has no effect under nowayout.
     pub(crate) fn disarm(mut self) -> Result<(), WatchdogError> {
         self.device.write_all(b"V").map_err(device("disarming it"))
     }
 
-    /// What the driver says that it can do.
+    /// Returns the driver's capability flags.
     fn support(&self) -> Result<u32, WatchdogError> {
         let mut info = ioctl::Info::default();
-        // SAFETY: the descriptor is open, and the kernel writes one such struct at this live address.
+        // SAFETY: the descriptor is open, and the kernel writes one `Info` to this live address.
         unsafe { ioctl::get_support(self.device.as_raw_fd(), &raw mut info) }
             .map_err(|errno| device("asking what it can do")(errno.into()))?;
         Ok(info.options)
@@ -184,11 +188,12 @@ impl Watchdog {
     fn set_timeout(&self, seconds: libc::c_int) -> Result<libc::c_int, WatchdogError> {
         let fd = self.device.as_raw_fd();
         let mut set = seconds;
-        // SAFETY: the descriptor is open, and the kernel reads and writes one int at this live address.
+        // SAFETY: the descriptor is open, and the kernel reads and writes one int at this live
+        // address.
         unsafe { ioctl::set_timeout(fd, &raw mut set) }
             .map_err(|errno| device("setting its timeout")(errno.into()))?;
         let mut took = 0;
-        // SAFETY: as above; the kernel only writes.
+        // SAFETY: the descriptor is open, and the kernel writes one int to this live address.
         unsafe { ioctl::get_timeout(fd, &raw mut took) }
             .map_err(|errno| device("reading its timeout back")(errno.into()))?;
         Ok(took)
@@ -218,15 +223,15 @@ fn open(path: &Path) -> Result<File, WatchdogError> {
     })
 }
 
-/// Is there a timeout that goes with these times?
+/// Checks that some watchdog timeout is compatible with `times`.
 ///
 /// # Errors
-/// [`WatchdogError::NoRoom`].
+/// Returns [`WatchdogError::NoRoom`] if none is.
 pub(crate) fn has_room(times: &Times) -> Result<(), WatchdogError> {
     timeout_seconds(times).map(drop)
 }
 
-/// The longest whole number of seconds that the times allow.
+/// Returns the longest timeout that `times` allows, in whole seconds.
 fn timeout_seconds(times: &Times) -> Result<libc::c_int, WatchdogError> {
     let seconds = libc::c_int::try_from(budget(times).as_secs()).unwrap_or(libc::c_int::MAX);
     if seconds > 0 && fits(seconds, times) {
@@ -243,17 +248,18 @@ fn fits(seconds: libc::c_int, times: &Times) -> bool {
     timeout > longest_gap(times) && timeout <= budget(times)
 }
 
-/// From a pet, which comes at the end of a round, to the end of stopping, which counts from its start.
+/// Returns the time from a pet until the owner must have stopped. The pet comes at the end of a
+/// round, but the deadline counts from its start.
 fn budget(times: &Times) -> Duration {
     (times.self_stop + times.stop_time).saturating_sub(round(times))
 }
 
-/// Between two pets when one round is lost.
+/// Returns the interval between two pets if one round is lost.
 fn longest_gap(times: &Times) -> Duration {
     times.defend_interval * 2 + times.lateness + round(times)
 }
 
-/// The length of a round: one read, and as many removals as it may need.
+/// Returns the length of a round: one read and the maximum number of key removals.
 fn round(times: &Times) -> Duration {
     times.round_trip * (1 + times.removable_keys)
 }
@@ -262,14 +268,16 @@ fn whole_seconds(seconds: libc::c_int) -> Duration {
     Duration::from_secs(u64::from(seconds.unsigned_abs()))
 }
 
-/// What sysfs says about the device; a device that is not there, or says nothing, has a way out.
+/// Returns whether sysfs reports nowayout for the device. A missing device or attribute counts as
+/// false.
 fn has_no_way_out(path: &Path) -> bool {
     let Ok(metadata) = std::fs::metadata(path) else {
         return false;
     };
     let number = metadata.rdev();
     let settings = match (libc::major(number), libc::minor(number)) {
-        // `/dev/watchdog`, the old name of the first one: a misc device without settings of its own.
+        // `/dev/watchdog`, the legacy alias of the first watchdog, is a misc device without its own
+        // attributes.
         (10, 130) => String::from("/sys/class/watchdog/watchdog0/nowayout"),
         (major, minor) => format!("/sys/dev/char/{major}:{minor}/nowayout"),
     };
@@ -332,7 +340,7 @@ mod tests {
 
     #[test]
     fn a_driver_that_a_crash_disarms_is_refused() {
-        // softdog's: settable timeout, keep-alive, magic close.
+        // The flags of softdog: settable timeout, keep-alive and magic close.
         assert!(must_outlive_a_crash(0x8180).is_ok());
         let refused = must_outlive_a_crash(0x8080).unwrap_err();
         assert!(

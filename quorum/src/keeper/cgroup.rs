@@ -1,7 +1,8 @@
-//! A control group of cgroup2: processes that are frozen and killed as one, whatever they fork meanwhile.
+//! A cgroup2 control group, whose processes are frozen and killed together even while they fork.
 //!
-//! It is looked for where the kernel says that cgroup2 is mounted: on a host with both versions that is not
-//! /sys/fs/cgroup. The freezer of the first version is of no use here: a process that it froze does not die by KILL.
+//! The mount point comes from the kernel's mount table, because it is not `/sys/fs/cgroup` on a
+//! host with both cgroup versions. The version 1 freezer is unsuitable, because SIGKILL does not
+//! terminate a process that it has frozen.
 
 use crate::host::mountinfo::unescaped;
 use nix::unistd::Pid;
@@ -20,7 +21,7 @@ pub struct Cgroup {
 }
 
 impl Cgroup {
-    /// The root of cgroup2 on this host, if it has one.
+    /// Returns this host's cgroup2 root, if one is mounted.
     #[must_use]
     pub fn root() -> Option<Self> {
         let mounts = read_to_string("/proc/self/mountinfo").ok()?;
@@ -28,22 +29,22 @@ impl Cgroup {
         Some(Self { directory })
     }
 
-    /// The group in this directory.
+    /// Creates a handle to the cgroup in `directory`.
     #[must_use]
     pub fn at(directory: PathBuf) -> Self {
         Self { directory }
     }
 
-    /// Its directory.
+    /// Returns the cgroup's directory.
     #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// A group below this one, which is made if it is missing.
+    /// Returns the child cgroup `name`, creating it if necessary.
     ///
     /// # Errors
-    /// When this process may not, or the kernel has no freezer there.
+    /// Fails if permission is denied or the cgroup has no freezer.
     pub fn child(&self, name: &str) -> io::Result<Self> {
         let directory = self.directory.join(name);
         create_dir_all(&self.directory)?;
@@ -52,20 +53,20 @@ impl Cgroup {
             Ok(()) | Err(_) => {}
         }
         let made = Self { directory };
-        // The root has no freezer, and a kernel before 5.2 none at all.
+        // The root cgroup has no freezer, and kernels before 5.2 have none at all.
         made.file("cgroup.freeze").metadata()?;
         Ok(made)
     }
 
-    /// Moves this very process into it.
+    /// Moves the calling process into this cgroup.
     ///
     /// # Errors
-    /// When it may not.
+    /// Fails if the move is not permitted.
     pub fn enter(&self) -> io::Result<()> {
         self.write("cgroup.procs", "0")
     }
 
-    /// The file to which a process writes `0` to move itself here.
+    /// Opens `cgroup.procs`, to which a process writes `0` to join this cgroup.
     pub(crate) fn entrance(&self) -> io::Result<File> {
         OpenOptions::new()
             .write(true)
@@ -80,37 +81,38 @@ impl Cgroup {
         self.write("cgroup.freeze", "0")
     }
 
-    /// Was it told to stand still? A group that is gone was not.
+    /// Returns whether a freeze has been requested. Returns false if the cgroup no longer exists.
     #[cfg(feature = "cluster")]
     pub(crate) fn is_to_be_frozen(&self) -> bool {
         read_to_string(self.file("cgroup.freeze")).is_ok_and(|text| text.trim() == "1")
     }
 
-    /// KILL to all, also to what is being forked. (Since Linux 5.14.)
+    /// Sends SIGKILL to all processes, including those being forked. Requires Linux 5.14.
     pub(crate) fn kill(&self) -> io::Result<()> {
         self.write("cgroup.kill", "1")
     }
 
-    /// Does the kernel say that every process is frozen? One that hangs in the kernel keeps it from saying so.
+    /// Returns whether the kernel reports all processes as frozen. A process that hangs in the
+    /// kernel prevents that.
     pub(crate) fn is_frozen(&self) -> bool {
         let events = read_to_string(self.file("cgroup.events")).unwrap_or_default();
         events.lines().any(|line| line == "frozen 1")
     }
 
-    /// Moves this process here.
+    /// Moves process `pid` into this cgroup.
     #[cfg(feature = "cluster")]
     pub(crate) fn take_in(&self, pid: Pid) -> io::Result<()> {
         self.write("cgroup.procs", &pid.to_string())
     }
 
-    /// The processes in it, without those in the groups below.
+    /// Returns the processes in this cgroup, excluding its descendants.
     pub(crate) fn own_processes(&self) -> Vec<Pid> {
         let own = read_to_string(self.file("cgroup.procs")).unwrap_or_default();
         let own = own.lines().filter_map(|line| line.parse().ok());
         own.map(Pid::from_raw).collect()
     }
 
-    /// The processes in it and in all groups below.
+    /// Returns the processes in this cgroup and all its descendants.
     pub(crate) fn processes(&self) -> Vec<Pid> {
         let mut found = self.own_processes();
         for below in self.below() {
@@ -119,10 +121,10 @@ impl Cgroup {
         found
     }
 
-    /// Removes it and the groups below, when nothing is left in them.
+    /// Removes this cgroup and its descendants, which must be empty.
     ///
     /// # Errors
-    /// When a process is left, or it is not there.
+    /// Fails if a process remains or the cgroup does not exist.
     pub fn remove(&self) -> io::Result<()> {
         for below in self.below() {
             below.remove()?;
@@ -130,7 +132,7 @@ impl Cgroup {
         remove_dir(&self.directory)
     }
 
-    /// The groups right below it.
+    /// Returns the direct child cgroups.
     pub(crate) fn below(&self) -> impl Iterator<Item = Self> {
         let entries = read_dir(&self.directory).into_iter().flatten().flatten();
         let directories = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
@@ -138,7 +140,7 @@ impl Cgroup {
     }
 
     fn write(&self, name: &str, value: &str) -> io::Result<()> {
-        // Never made anew: on a directory that is no control group that has to fail.
+        // Never create the file, so that this fails on a directory that is not a cgroup.
         let mut file = OpenOptions::new().write(true).open(self.file(name))?;
         io::Write::write_all(&mut file, value.as_bytes())
     }
@@ -148,7 +150,7 @@ impl Cgroup {
     }
 }
 
-/// Where a line of mountinfo mounts the root of cgroup2, if it does.
+/// Returns the mount point in a `mountinfo` line, if the line mounts the cgroup2 root.
 fn mount_point(line: &str) -> Option<PathBuf> {
     let (mount, file_system) = line.split_once(" - ")?;
     let mut fields = mount.split(' ').skip(3);

@@ -1,11 +1,13 @@
-//! The point in time up to which commands may run, in memory that processes share: whoever moves it on wakes nobody.
+//! The deadline up to which commands may run. It lives in shared memory, so extending it wakes no
+//! process.
 //!
 //! ```text
-//!   service ──writes, many times a second──► [ point ] ◄──look, when the last one that they know has come── monitor, keepers
+//!   service ──writes──► [ deadline ] ◄──read── monitor, keepers
+//!   (many times a second)              (when their last known deadline expires)
 //! ```
 //!
-//! The memory has the point twice, the second time with every bit turned over: a reader that comes in the middle of a write
-//! looks again.
+//! The value is stored twice, the second time with all bits inverted, so a reader can detect a torn
+//! read and retry.
 
 use quorum_core::Instant;
 use std::fs::File;
@@ -13,17 +15,17 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
-/// A write takes far less time than so many looks.
+/// Maximum number of read attempts. A write takes far less time than this many reads.
 const LOOKS_MAX: usize = 100;
 
-/// See the module.
+/// A handle to the shared memory that holds the deadline.
 #[derive(Debug)]
 pub(crate) struct Deadline(File);
 
-/// For monitors and services.
+/// Methods for monitors and services.
 #[cfg(feature = "cluster")]
 impl Deadline {
-    /// A new one, which nobody has moved yet.
+    /// Creates a deadline that starts at zero.
     pub(crate) fn new() -> std::io::Result<Self> {
         use nix::sys::memfd::{MFdFlags, memfd_create};
         let memory = memfd_create(c"deadline", MFdFlags::MFD_CLOEXEC)?;
@@ -32,24 +34,24 @@ impl Deadline {
         Ok(deadline)
     }
 
-    /// The one that another process of this user has under this number.
+    /// Opens the deadline that another process of the same user holds as descriptor `number`.
     pub(crate) fn of(process: i32, number: std::os::fd::RawFd) -> std::io::Result<Self> {
         let path = format!("/proc/{process}/fd/{number}");
         let file = File::options().read(true).write(true).open(path)?;
         Ok(Self(file))
     }
 
-    /// The number by which other processes find it.
+    /// Returns the descriptor number by which other processes open the deadline.
     pub(crate) fn number(&self) -> std::os::fd::RawFd {
         std::os::fd::AsRawFd::as_raw_fd(&self.0)
     }
 
-    /// The same memory, for a child.
+    /// Duplicates the descriptor for a child process.
     pub(crate) fn share(&self) -> std::io::Result<OwnedFd> {
         Ok(self.0.try_clone()?.into())
     }
 
-    /// Moves the point on to here; it never goes back.
+    /// Extends the deadline to `until`. The deadline never moves backwards.
     pub(crate) fn prolong(&self, until: Instant) -> std::io::Result<()> {
         if self.get().is_some_and(|point| point >= until) {
             return Ok(());
@@ -65,7 +67,7 @@ impl Deadline {
 }
 
 impl Deadline {
-    /// The point at this moment. None when the memory holds something else.
+    /// Returns the current deadline, or `None` if the memory holds no valid value.
     pub(crate) fn get(&self) -> Option<Instant> {
         let mut bytes = [[0; 8]; 2];
         for _ in 0..LOOKS_MAX {

@@ -1,12 +1,13 @@
-//! A command and everything that it has started: frozen, thawed and killed as one.
+//! A command and all its descendants, which are frozen, thawed and killed together.
 //!
-//! Members are all processes below the keeper, and all in its control group, if it has one. The keeper is a *child
-//! subreaper* (prctl), so no process leaves it by double forking, a new session or a new process group. A process that
-//! somebody moved to another control group (a login session does so) is still below the keeper.
+//! The members are all descendants of the keeper, and all processes in the command's cgroup, if
+//! there is one. The keeper is a *child subreaper* (prctl), so no process escapes by double forking
+//! or by starting a new session or process group. A process that was moved to another cgroup (as a
+//! login session does) remains a descendant of the keeper.
 //!
-//! A family is *silent* when no thread of it can run code of its own: it is frozen, stopped, has ended, or hangs in the
-//! kernel, and then it is frozen before it comes back. Waiting for those that hang would make the very stop that
-//! matters wait for a broken disk.
+//! A family is *quiescent* when none of its threads can run user code: each is frozen, stopped,
+//! dead or blocked in the kernel. A blocked thread is frozen before it returns to user space.
+//! Waiting for blocked threads would make the most important stop depend on a broken disk.
 
 use super::cgroup::Cgroup;
 use super::processes::{Doing, below, threads, walk};
@@ -16,22 +17,23 @@ use std::collections::BTreeSet;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Family {
-    /// None once somebody has waited for it: its number can be another's now.
+    /// `None` once the keeper has been reaped, because its PID may then be reused.
     keeper: Option<Pid>,
     cgroup: Option<Cgroup>,
 }
 
-/// How often it was found silent in a row. A process that is forked while /proc is read can be missed once, not twice.
+/// Number of consecutive scans that must find the family quiescent. A process that is forked while
+/// /proc is read can be missed once, but not twice.
 const LOOKS: u32 = 2;
 
-/// Freezing under way.
+/// The progress of a freeze.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Freezing {
     silent_looks: u32,
 }
 
 impl Freezing {
-    /// Goes over all members once; is the family silent?
+    /// Makes one freezing pass over all members, and returns whether the family is quiescent.
     pub(crate) fn go_on(&mut self, family: &Family) -> bool {
         self.silent_looks = if family.freeze() {
             self.silent_looks + 1
@@ -47,25 +49,25 @@ impl Family {
         Self { keeper, cgroup }
     }
 
-    /// Every member at this moment.
+    /// Returns the current members.
     pub(crate) fn members(&self) -> BTreeSet<Pid> {
         let mut members = self.in_cgroup();
         members.extend(self.keeper.map(below).unwrap_or_default());
         members
     }
 
-    /// Tells everybody to stand still; did everybody do so already?
+    /// Freezes or stops every member, and returns whether all were already quiescent.
     pub(crate) fn freeze(&self) -> bool {
         let frozen = self.cgroup.as_ref().is_some_and(|cgroup| {
-            // A group that is gone has nobody to freeze.
+            // If the cgroup is gone, there is nothing to freeze.
             let _gone = cgroup.freeze();
             cgroup.is_frozen()
         });
         let inside = self.in_cgroup();
-        // Whoever slept when the group was frozen has been woken, and sleeps again in the freezer.
+        // Freezing a cgroup wakes its sleeping threads, which then sleep again in the freezer.
         let runs = |pid: &Pid| threads(*pid).contains(&Doing::Runs);
         let mut silent = frozen || !inside.iter().any(runs);
-        // Whoever stands still starts nobody: so each is stopped before its children are looked for.
+        // A stopped process cannot fork, so stop each one before listing its children.
         self.walk_below(|pid| {
             let stands = |doing: &Doing| !matches!(doing, Doing::Runs | Doing::Sleeps);
             if !inside.contains(&pid) && !threads(pid).iter().all(stands) {
@@ -76,7 +78,7 @@ impl Family {
         silent
     }
 
-    /// Everybody goes on.
+    /// Resumes every member.
     pub(crate) fn thaw(&self) {
         let inside = self.in_cgroup();
         self.walk_below(|pid| {
@@ -89,30 +91,32 @@ impl Family {
         }
     }
 
-    /// KILL to everybody once; how many there were. Those forked meanwhile are for the next call.
+    /// Sends SIGKILL to every member once, and returns their number. Processes forked in the
+    /// meantime are left for the next call.
     pub(crate) fn kill(&self) -> u32 {
         let members = self.members();
         if let Some(cgroup) = &self.cgroup {
             let _older_kernel = cgroup.kill();
         }
         for pid in &members {
-            // It may have ended by itself since.
+            // The process may have exited in the meantime.
             let _gone = kill(*pid, Signal::SIGKILL);
         }
         u32::try_from(members.len()).unwrap_or(u32::MAX)
     }
 
-    /// KILL to everybody, and away with the control group; is nobody left?
+    /// Kills every member, and removes the cgroup if none was left. Returns whether none was left.
     pub(crate) fn end(&self) -> bool {
         let nobody_left = self.kill() == 0;
         if let Some(cgroup) = self.cgroup.as_ref().filter(|_| nobody_left) {
-            // Whoever uses the name next finds it empty, be it there or not.
+            // Even if the removal fails, the next user of this name finds the cgroup empty.
             let _gone = cgroup.remove();
         }
         nobody_left
     }
 
-    /// The same for a keeper without children, and so without anybody below it: whoever else is in the control group ends.
+    /// Like `destroy`, for a keeper that has no descendants: kills only the processes in the
+    /// cgroup.
     pub(crate) fn end_childless(&self) -> bool {
         Self::new(None, self.cgroup.clone()).end()
     }

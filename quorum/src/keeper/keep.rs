@@ -1,20 +1,23 @@
-//! The keeper itself: a small process between a program and its command, which silences the command when it must.
+//! The keeper: a small process between a program and its command, which stops or freezes the
+//! command when necessary.
 //!
 //! ```text
 //!   program ───socket───► keeper ──────► CMD ──► grandchildren …
-//!     dies (SIGKILL too)  ─►  KILL to everything below
-//!     hangs, is stopped   ─►  at the end of the time: TERM, grace, KILL; or everything is frozen
-//!     says stop or fence  ─►  the same, now
-//!             keeper dies ─►  the kernel kills CMD (parent-death signal); the program adopts and kills the rest
+//!     dies (SIGKILL too)  ─►  KILL to all descendants
+//!     hangs, is stopped   ─►  at the deadline: TERM, grace, KILL; or everything is frozen
+//!     sends stop or fence ─►  the same, immediately
+//!             keeper dies ─►  the kernel kills CMD (parent-death signal);
+//!                             the program adopts and kills the rest
 //! ```
 //!
 //! Invariants:
-//! * nothing below the keeper outlives it, and it says `ended` only when nothing is left below;
-//! * its own clock is CLOCK_BOOTTIME, and it needs no word from the program to act at the end of the time;
-//! * it hears what has come before it looks at that clock, and starts nothing when the time is over;
-//! * the command is TERMed once; a later order can only bring the KILL nearer;
-//! * a command that is frozen at the end is never thawed in order to be stopped;
-//! * a command that is started from a terminal has it, until it ends (see [`terminal`]).
+//! * no descendant outlives the keeper, which reports `ended` only when none is left;
+//! * the keeper uses CLOCK_BOOTTIME, and acts at the deadline without a message from the program;
+//! * the keeper reads pending orders before it checks the clock, and starts nothing after the
+//!   deadline;
+//! * the command gets SIGTERM once; a later order can only bring SIGKILL forward;
+//! * a command that is frozen at the deadline is never thawed in order to be stopped;
+//! * a command that is started from a terminal owns the terminal until it exits (see [`terminal`]).
 //!
 //! [`terminal`]: super::terminal
 
@@ -46,61 +49,65 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-/// What of a line is kept when no line end comes: orders are far shorter.
+/// Maximum length of an unterminated line, in bytes. Orders are far shorter.
 const LINE_MAX: usize = 256;
 
-/// So many reads at most before the next look at the clock: more than a socket holds.
+/// Maximum number of reads before the clock is checked again. Enough to drain a full socket.
 const READS_MAX: usize = 4096;
 
-/// From one look at what a KILL has left to the next: soon at first, for what was forked meanwhile, and
-/// then ever later, for what hangs in the kernel.
+/// Initial interval between SIGKILL passes. It starts short to catch newly forked processes, and
+/// then backs off for processes that are blocked in the kernel.
 const KILL_AGAIN: Duration = Duration::from_millis(2);
 const KILL_AGAIN_MAX: Duration = Duration::from_secs(1);
 
-/// From one look at whether all stand still to the next.
+/// Interval between checks of whether a freeze has completed.
 const FREEZE_AGAIN: Duration = Duration::from_millis(1);
 
-/// How often it is seen to that what is frozen stays so: anybody may send a signal, or write to a control group.
+/// Interval between checks that a frozen command is still frozen. Other processes can resume it
+/// with a signal or a write to its cgroup.
 const FROZEN_LOOK: Duration = Duration::from_secs(1);
 
-/// What has to die is killed then, frozen or not.
+/// How long to wait for the freeze that precedes a kill. After that the command is killed anyway.
 const FREEZE_MAX: Duration = Duration::from_millis(100);
 
-/// What a keeper does when the time of its command is over.
+/// What a keeper does when its command's deadline expires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AtTheEnd {
-    /// TERM, and KILL after the grace.
+    /// Send SIGTERM, and SIGKILL after the grace period.
     Stop {
-        /// Between the two.
+        /// The time between SIGTERM and SIGKILL.
         grace: Duration,
     },
-    /// The command stands still until it is thawed or killed.
+    /// Freeze the command until it is thawed or killed.
     Freeze,
 }
 
-/// What a keeper is told when it is started: the arguments of its process.
+/// The command-line arguments of a keeper process.
 #[derive(Debug)]
 pub struct Charge {
     /// `--channel`: the descriptor of the socket to the program.
     pub channel: RawFd,
-    /// `--until-ns`: the command may run until this point on CLOCK_BOOTTIME.
+    /// `--until-ns`: the command's deadline, on CLOCK_BOOTTIME.
     pub until: Duration,
-    /// `--deadline`: the descriptor of the memory in which that point is moved on. Orders move it on as well.
+    /// `--deadline`: the descriptor of the shared memory through which the deadline is extended.
+    /// Orders can extend it as well.
     pub deadline: Option<RawFd>,
     /// `--loss-grace-ns` or `--freeze`.
     pub at_the_end: AtTheEnd,
-    /// `--directory`: where the command begins.
+    /// `--directory`: the command's working directory.
     pub directory: Option<PathBuf>,
-    /// `--cgroup`: the control group of the command, made already.
+    /// `--cgroup`: the command's cgroup, which must already exist.
     pub cgroup: Option<PathBuf>,
-    /// Behind `--`: the command and its arguments, at least one.
+    /// After `--`: the command and its arguments. Must not be empty.
     pub command: Vec<OsString>,
 }
 
-/// Keeps a command until nothing of it is left. For a process that does nothing else, on its main thread.
+/// Supervises a command until all its processes have exited. Call this on the main thread of a
+/// dedicated process.
 ///
 /// # Errors
-/// When the system refuses what a keeper needs; nothing was started then.
+/// Fails if the system denies a resource that the keeper needs. The command has not been started in
+/// that case.
 pub fn keep(charge: Charge) -> io::Result<()> {
     Keeper::new(&charge)?.run(&charge)
 }
@@ -108,7 +115,7 @@ pub fn keep(charge: Charge) -> io::Result<()> {
 struct Keeper {
     channel: UnixStream,
     received: Vec<u8>,
-    /// Nothing more will come: the program is dead.
+    /// Whether the program has died, so that no more orders will arrive.
     is_alone: bool,
     timer: TimerFd,
     children: SignalFd,
@@ -116,68 +123,70 @@ struct Keeper {
     deadline: Option<Deadline>,
     at_the_end: AtTheEnd,
     terminal: Option<Terminal>,
-    /// The command, once it was started; it leads its own group.
+    /// The command's PID, once started. The command leads its own process group.
     command: Option<Pid>,
     family: Family,
     ending: Ending,
     frost: Frost,
 }
 
-/// How far the end of the command has come.
+/// The progress of terminating the command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Ending {
-    /// It may run.
+    /// Termination has not begun.
     Not,
-    /// TERM was sent, KILL follows then.
+    /// SIGTERM was sent, and SIGKILL follows at `kill_at`.
     Terminating { kill_at: Duration },
-    /// It is being frozen, to be killed when it stands still, or then.
+    /// The command is being frozen. It is killed once frozen, or at `kill_at` at the latest.
     Freezing { kill_at: Duration },
-    /// KILL was sent, and is sent again until nothing is left.
+    /// SIGKILL was sent, and is repeated until no process is left.
     Killing {
         again_at: Duration,
         interval: Duration,
     },
 }
 
-/// Whether the command stands still.
+/// Whether the command is frozen.
 #[derive(Clone, Copy, Debug)]
 enum Frost {
-    /// It may move.
+    /// The command may run.
     Not,
-    /// Everybody is being told to.
+    /// The command's processes are being frozen.
     Coming {
         freezing: Freezing,
         again_at: Duration,
     },
-    /// Everybody does; the next look is then.
+    /// All processes are frozen, and are checked again at `check_at`.
     There { look_at: Duration },
 }
 
-/// What waiting for the children brought.
+/// The result of a non-blocking wait for children.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Reaped {
-    /// This one has ended, with this status (128 + n after signal n).
+    /// A child exited with the given status (128 + n after signal n).
     One(Pid, u8),
-    /// This one has been stopped, and stands still.
+    /// A child was stopped by a signal.
     Stood(Pid),
-    /// There are children, and none of them has ended.
+    /// There are children, but none has exited.
     NoneYet,
-    /// There is no child, and so no descendant, any more.
+    /// No children are left, and therefore no descendants.
     NoneLeft,
 }
 
 impl Keeper {
     fn new(charge: &Charge) -> io::Result<Self> {
-        // Not the program's name: whoever kills that must leave somebody to kill the command.
+        // Use a distinct name, so that the keeper survives to kill the command if the program is
+        // killed by name.
         nix::sys::prctl::set_name(c"cmd-keeper")?;
-        // From now on orphans below this process become its children.
+        // From now on, orphaned descendants become children of this process.
         nix::sys::prctl::set_child_subreaper(true)?;
         let mut signals = SigSet::empty();
         for signal in [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP] {
             signals.add(signal);
         }
-        // They mean the program, which will say what to do; systemd sends TERM to every process of a unit.
-        // Whoever hands a terminal over from the background is stopped, unless it blocks this.
+        // The signals above are meant for the program, which will send an order; systemd sends
+        // SIGTERM to every process of a unit. SIGTTOU would stop the keeper when it hands over the
+        // terminal from the background.
         signals.add(Signal::SIGTTOU);
         signals.thread_block()?;
         let mut child = SigSet::empty();
@@ -188,7 +197,7 @@ impl Keeper {
         channel.set_nonblocking(true)?;
         let terminal = match charge.at_the_end {
             AtTheEnd::Stop { .. } => Terminal::of_parent(),
-            // A service, whoever started it.
+            // The command is a service and gets no terminal, however it was started.
             AtTheEnd::Freeze => None,
         };
         let deadline = charge.deadline.map(inherited).transpose()?;
@@ -231,7 +240,8 @@ impl Keeper {
         }
         self.report(Report::Started { pid: pid.as_raw() });
         if self.at_the_end == AtTheEnd::Freeze {
-            // On a host that is busy the deadline holds all the same. Best effort; the command is ordinary.
+            // Raise the priority (best effort) to meet the deadline on a busy host. The command
+            // keeps its normal priority.
             let _as_it_is = make_thread_preferred();
         }
         let status = self.keep(pid)?;
@@ -243,7 +253,7 @@ impl Keeper {
         Ok(())
     }
 
-    /// Is there time at this moment, and has nobody asked for the end?
+    /// Returns whether the deadline is still ahead and no stop has been requested.
     fn may_start(&mut self) -> bool {
         self.hear();
         let at = clock();
@@ -251,7 +261,7 @@ impl Keeper {
         self.ending == Ending::Not && matches!(self.frost, Frost::Not) && at < self.until
     }
 
-    /// Until nothing is left below: the command's status.
+    /// Supervises the command until no descendant is left, and returns its exit status.
     fn keep(&mut self, pid: Pid) -> io::Result<u8> {
         let mut status = None;
         loop {
@@ -264,17 +274,18 @@ impl Keeper {
                 }
                 Reaped::Stood(stopped) => {
                     if stopped == pid && self.ending == Ending::Not && self.terminal.is_some() {
-                        // By ^Z, or by a read before the terminal was its own: nobody else would let it go on.
+                        // Stopped by ^Z, or by reading before it owned the terminal. No other
+                        // process would resume it.
                         let _gone = killpg(pid, Signal::SIGCONT);
                     }
                     continue;
                 }
                 Reaped::NoneLeft => return Ok(status.unwrap_or(u8::MAX)),
-                // What it leaves behind ends too: whoever waits for the end may rely on it.
+                // Kill leftover processes too: callers rely on nothing surviving the command.
                 Reaped::NoneYet if status.is_some() => self.kill(),
                 Reaped::NoneYet => {}
             }
-            // A prolongation that has come in time counts, however late this process runs.
+            // An extension that arrived in time counts, however late this process is scheduled.
             self.hear();
             let at = clock();
             self.look_at_deadline(at);
@@ -286,7 +297,8 @@ impl Keeper {
         }
     }
 
-    /// Whoever prolongs the time of many wakes none of them: each looks when its own is over.
+    /// Rereads the shared deadline once the known one has expired. Extending the shared deadline
+    /// wakes no keeper.
     fn look_at_deadline(&mut self, at: Duration) {
         if at >= self.until
             && let Some(until) = self.deadline.as_ref().and_then(Deadline::get)
@@ -304,7 +316,7 @@ impl Keeper {
                     let sooner = kill_at.min(self.until + grace);
                     self.ending = Ending::Terminating { kill_at: sooner };
                 }
-                // Its time to stop in good order is over as well.
+                // The deadline also cuts a clean stop short.
                 AtTheEnd::Freeze => self.kill(),
             },
             Ending::Freezing { kill_at } if at >= kill_at => self.kill_now(),
@@ -323,7 +335,7 @@ impl Keeper {
         }
     }
 
-    /// When something is due next, if nothing comes before.
+    /// Returns when the next timer is due.
     fn due(&self, at: Duration) -> Duration {
         let frost = match self.frost {
             Frost::Not => None,
@@ -331,7 +343,7 @@ impl Keeper {
             Frost::There { look_at } => Some(look_at),
         };
         let ending = match self.ending {
-            // What is frozen has no end to wait for.
+            // A frozen command has no deadline to wait for.
             Ending::Not => frost.is_none().then_some(self.until),
             Ending::Terminating { kill_at } if self.until > at => Some(kill_at.min(self.until)),
             Ending::Terminating { kill_at } | Ending::Freezing { kill_at } => Some(kill_at),
@@ -341,7 +353,7 @@ impl Keeper {
         due.unwrap_or(at + FROZEN_LOOK)
     }
 
-    /// Until a child ends, an order comes, or something is due.
+    /// Blocks until a child exits, an order arrives or a timer is due.
     fn wait(&self, at: Duration) -> io::Result<()> {
         let due = TimeSpec::from_duration(self.due(at).max(Duration::from_nanos(1)));
         let flags = TimerSetTimeFlags::TFD_TIMER_ABSTIME;
@@ -350,7 +362,7 @@ impl Keeper {
             PollFd::new(self.timer.as_fd(), PollFlags::POLLIN),
             PollFd::new(self.children.as_fd(), PollFlags::POLLIN),
         ];
-        // A dead program's socket is readable for ever; there is nothing more to hear then.
+        // A dead program's socket stays readable forever, so stop polling it.
         if !self.is_alone && !matches!(self.ending, Ending::Killing { .. }) {
             waited_for.push(PollFd::new(self.channel.as_fd(), PollFlags::POLLIN));
         }
@@ -362,7 +374,7 @@ impl Keeper {
         Ok(())
     }
 
-    /// Takes all the orders that have come.
+    /// Reads and executes all pending orders.
     fn hear(&mut self) {
         let mut bytes = [0; LINE_MAX];
         for _ in 0..READS_MAX {
@@ -387,7 +399,7 @@ impl Keeper {
             let line: Vec<u8> = self.received.drain(..=end).collect();
             match std::str::from_utf8(&line).ok().and_then(KeeperOrder::parse) {
                 Some(order) => self.obey(order),
-                // Not our program, or a broken one: nobody says how long the command may run.
+                // The peer is broken or is not our program, so no deadline can be trusted.
                 None => self.kill(),
             }
         }
@@ -407,7 +419,7 @@ impl Keeper {
         }
     }
 
-    /// The time of the command is over.
+    /// Stops or freezes the command because it may no longer run.
     fn fence(&mut self, unproved: bool) {
         match self.at_the_end {
             AtTheEnd::Stop { grace } => self.terminate(grace, unproved),
@@ -421,7 +433,7 @@ impl Keeper {
             Ending::Not => {
                 self.ending = Ending::Terminating { kill_at };
                 if let Some(pid) = self.command {
-                    // A stopped command could not hear the TERM.
+                    // SIGCONT follows because a stopped command cannot handle SIGTERM.
                     let _gone = killpg(pid, Signal::SIGTERM);
                     let _gone = killpg(pid, Signal::SIGCONT);
                     self.report(Report::Terminating { unproved });
@@ -435,7 +447,7 @@ impl Keeper {
         }
     }
 
-    /// Everybody is to stand still.
+    /// Starts freezing all processes of the command.
     fn freeze(&mut self) {
         if matches!(self.frost, Frost::Not) {
             let at = clock();
@@ -447,7 +459,7 @@ impl Keeper {
         }
     }
 
-    /// Goes on until everybody stands still, and sees to it that this stays so.
+    /// Advances a freeze in progress, or checks that a frozen command is still frozen.
     fn see_to_frost(&mut self, at: Duration) {
         match self.frost {
             Frost::Coming { freezing, again_at } if at >= again_at => {
@@ -467,7 +479,7 @@ impl Keeper {
 
     fn freeze_more(&mut self, mut freezing: Freezing, at: Duration) {
         if !freezing.go_on(&self.family) {
-            // Those that are to stand still need the processors at least as long as this look did.
+            // The processes need CPU time to freeze, so pause at least as long as this scan took.
             let done = clock();
             let again_at = done + FREEZE_AGAIN.max(done.saturating_sub(at));
             self.frost = Frost::Coming { freezing, again_at };
@@ -484,15 +496,15 @@ impl Keeper {
     fn thaw(&mut self, until: Duration) {
         self.until = self.until.max(until);
         if self.ending == Ending::Not && clock() < self.until {
-            // Whoever started us may have frozen it from there.
+            // Thaw in any case: the parent may have frozen the command itself.
             self.frost = Frost::Not;
             self.family.thaw();
             self.report(Report::Thawed);
         }
     }
 
-    /// The end. What is frozen at the end of its time is frozen before it is killed as well: a large process takes long to
-    /// die, and does no harm meanwhile.
+    /// Kills the command. In freeze mode the command is frozen first, because a large process takes
+    /// long to die and must do no harm in the meantime.
     fn kill(&mut self) {
         match (self.at_the_end, self.frost, self.ending) {
             (_, _, Ending::Freezing { .. } | Ending::Killing { .. }) => {}
@@ -516,7 +528,8 @@ impl Keeper {
         }
     }
 
-    /// The program may be dead or stopped; the command ends all the same.
+    /// Sends a report, ignoring errors: the command must terminate even if the program is dead or
+    /// stopped.
     fn report(&mut self, report: Report) {
         let _unheard = self.channel.write(report.line().as_bytes());
     }
@@ -526,7 +539,8 @@ fn clock() -> Duration {
     now().elapsed_since_zero()
 }
 
-/// Starts the command, in a process group of its own, to be killed by the kernel when the keeper dies.
+/// Starts the command, in a process group of its own, to be killed by the kernel when the keeper
+/// dies.
 fn start(charge: &Charge) -> io::Result<Pid> {
     let (program, arguments) = charge.command.split_first().ok_or(Errno::EINVAL)?;
     let mut child = Command::new(program);
@@ -538,14 +552,16 @@ fn start(charge: &Charge) -> io::Result<Pid> {
     unblock_signals(&mut child);
     if let Some(cgroup) = charge.cgroup.clone().map(Cgroup::at) {
         if !cgroup.processes().is_empty() {
-            // Something of another command: neither may it be thawed, nor this one be frozen with it.
+            // The cgroup holds processes of another command. They must not be thawed, and this
+            // command must not be frozen with them.
             return Err(Errno::EBUSY.into());
         }
         cgroup.thaw()?;
         if let Some(pid) = be_born_in(&mut child, &File::open(cgroup.directory())?)? {
             return Ok(pid);
         }
-        // Last: the group may be frozen from outside, and what stands still there has to die with us all the same.
+        // This hook must run last: the cgroup may be frozen from outside, and a child that freezes
+        // there must still die with the keeper.
         begin_in(&mut child, cgroup.entrance()?);
     }
     let child = child.spawn()?;
@@ -553,7 +569,8 @@ fn start(charge: &Charge) -> io::Result<Pid> {
     Ok(Pid::from_raw(pid))
 }
 
-/// Waits for one child that has ended or was stopped, without blocking. Every child of a keeper is of its one command.
+/// Collects one child that has exited or stopped, without blocking. All children of a keeper belong
+/// to its one command.
 fn reap() -> Reaped {
     loop {
         match waitpid(None, Some(WaitPidFlag::WNOHANG | WaitPidFlag::WUNTRACED)) {

@@ -1,5 +1,5 @@
-//! The end of whoever started a keeper: hands every prolongation on, asks for the end, and hears what became of the
-//! command.
+//! The parent's handle to a keeper: forwards deadline extensions, requests termination, and
+//! receives reports about the command.
 
 use super::ROLE;
 use super::cgroup::Cgroup;
@@ -21,10 +21,10 @@ use std::process::Command;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// A keeper that is stopped or swamped must not hold up the one who speaks to it.
+/// Write timeout, so that a stopped or overloaded keeper cannot block the sender.
 const SEND_MAX: Duration = Duration::from_millis(10);
 
-/// Between two looks at what a dead keeper has left.
+/// Interval between attempts to kill the processes that a dead keeper left behind.
 const KILL_AGAIN: Duration = Duration::from_millis(10);
 
 /// What to run, and for how long.
@@ -42,7 +42,7 @@ pub struct Job {
 }
 
 impl Job {
-    /// This command and its arguments, until this point.
+    /// Creates a job that runs `command` (a program and its arguments) until the deadline.
     #[must_use]
     pub fn new(command: Vec<OsString>, until: Instant, at_the_end: AtTheEnd) -> Self {
         Self {
@@ -58,7 +58,7 @@ impl Job {
         }
     }
 
-    /// What it finds in its environment, beside ours.
+    /// Adds variables to the environment that the command inherits.
     #[must_use]
     pub fn with<N, V>(mut self, environment: impl IntoIterator<Item = (N, V)>) -> Self
     where
@@ -70,36 +70,36 @@ impl Job {
         self
     }
 
-    /// Its working directory; ours, if none is said.
+    /// Sets the command's working directory. With `None` it inherits ours.
     #[must_use]
     pub fn begin_in(mut self, directory: Option<PathBuf>) -> Self {
         self.directory = directory;
         self
     }
 
-    /// A control group that nobody else uses. It is removed at the end.
+    /// Runs the command in a cgroup that nothing else may use. The cgroup is removed afterwards.
     #[must_use]
     pub fn in_cgroup(mut self, cgroup: Option<Cgroup>) -> Self {
         self.cgroup = cgroup;
         self
     }
 
-    /// Locks that the keeper and all that it starts hold too: they are free when nothing of the command lives, though we
-    /// and the keeper were killed.
+    /// Passes locks to the keeper and all its descendants. The locks are released only when every
+    /// process of the command has exited, even if this process and the keeper are killed.
     #[must_use]
     pub fn holding(mut self, locks: Vec<OwnedFd>) -> Self {
         self.locks = locks;
         self
     }
 
-    /// Its standard output and standard error go there instead of to ours.
+    /// Redirects the command's standard output and standard error, which are otherwise inherited.
     #[cfg(feature = "cluster")]
     pub(crate) fn printing_to(mut self, output: Option<OwnedFd>) -> Self {
         self.output = output;
         self
     }
 
-    /// Its time is prolonged in this memory, too.
+    /// Sets the shared memory through which the deadline can also be extended.
     #[cfg(feature = "cluster")]
     pub(crate) fn heeding(mut self, deadline: OwnedFd) -> Self {
         self.deadline = Some(deadline);
@@ -107,12 +107,12 @@ impl Job {
     }
 }
 
-/// What became of the command.
+/// An update on the state of the command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fate {
-    /// The keeper says so.
+    /// A report from the keeper.
     Told(Report),
-    /// The keeper was killed. The command is dead, and everything that it had started.
+    /// The keeper was killed. The command and all its descendants are dead.
     KeeperDied,
 }
 
@@ -120,25 +120,26 @@ pub enum Fate {
 #[derive(Debug)]
 pub struct Kept {
     channel: Arc<UnixStream>,
-    /// Locked for a moment only, never while somebody waits for its end.
+    /// Locked only briefly, and never while waiting for the keeper to exit.
     keeper: Arc<Mutex<Own>>,
     cgroup: Option<Cgroup>,
 }
 
 impl Kept {
-    /// Starts the command. `tell` hears what becomes of it, on a thread of its own; the last word is
+    /// Starts the command. `notify` receives updates on a dedicated thread; the last one is
     /// `Ended`, `NotStarted` or `KeeperDied`.
     ///
-    /// This process becomes a child subreaper. When a keeper is killed, every child is ended that was not started with
-    /// [`Own::start`].
+    /// This process becomes a child subreaper. If a keeper is killed, so is every child that was
+    /// not started with [`Own::start`].
     ///
     /// # Errors
-    /// When the keeper cannot be started.
+    /// Fails if the keeper cannot be started.
     pub fn start(job: Job, tell: impl FnMut(Fate) + Send + 'static) -> io::Result<Self> {
         nix::sys::prctl::set_child_subreaper(true)?;
         let (ours, theirs) = UnixStream::pair()?;
         let mut keeper = Command::new("/proc/self/exe");
-        // Not our own name: whoever kills us by that must leave somebody to kill the command.
+        // Use a distinct name, so that the keeper survives to kill the command if this program is
+        // killed by name.
         keeper
             .arg0("cmd-keeper")
             .arg(ROLE)
@@ -167,7 +168,7 @@ impl Kept {
         keeper
             .arg("--")
             .args(&job.command)
-            // What systemd tells us is not for the command: it has no watchdog to feed.
+            // systemd's variables are meant for this process; the command has no watchdog to feed.
             .env_remove("NOTIFY_SOCKET")
             .env_remove("WATCHDOG_USEC")
             .env_remove("WATCHDOG_PID")
@@ -181,7 +182,8 @@ impl Kept {
         handed.extend(job.deadline);
         hand_down(&mut keeper, handed);
         let process = Own::start(&mut keeper)?;
-        // It owns what it hands down; ours has to be the only end that is left here.
+        // The `Command` owns the descriptors passed to the child. Only our end of the socket may
+        // stay open here.
         drop(keeper);
         ours.set_write_timeout(Some(SEND_MAX))?;
         let channel = Arc::new(ours);
@@ -196,50 +198,50 @@ impl Kept {
         Ok(kept)
     }
 
-    /// It may run until then. A frozen command stays frozen.
+    /// Extends the deadline to `until`. A frozen command stays frozen.
     pub fn prolong(&self, until: Instant) {
         self.send(KeeperOrder::Until(until.elapsed_since_zero()));
     }
 
-    /// It may run while this ownership is proved, and is fenced with it.
+    /// Lets the command run while `ownership` is proved, and fences it when ownership is lost.
     pub fn follow(&self, ownership: Ownership) {
         let channel = Arc::clone(&self.channel);
         std::thread::spawn(move || relay(&channel, &ownership));
     }
 
-    /// TERM, and KILL after the grace. A frozen command is killed at once.
+    /// Sends SIGTERM, and SIGKILL after the grace period. A frozen command is killed at once.
     pub fn stop(&self, grace: Duration) {
         self.send(KeeperOrder::Stop(grace));
     }
 
-    /// Its time is over now: it is stopped or frozen, as [`AtTheEnd`] says.
+    /// Expires the deadline now: the command is stopped or frozen, according to [`AtTheEnd`].
     pub fn fence(&self) {
         self.send(KeeperOrder::Fence);
     }
 
-    /// A frozen command goes on, until then.
+    /// Resumes a frozen command, with `until` as its deadline.
     pub fn thaw(&self, until: Instant) {
         self.send(KeeperOrder::Thaw(until.elapsed_since_zero()));
     }
 
-    /// KILL.
+    /// Kills the command with SIGKILL.
     pub fn kill(&self) {
         self.send(KeeperOrder::Kill);
     }
 
-    /// KILL to the keeper itself, which may be stopped: the kernel kills the command with it, and what is
-    /// left comes to us and is killed. Never blocks.
+    /// Sends SIGKILL to the keeper itself, which may be stopped. The kernel then kills the command,
+    /// and this process adopts and kills the rest. Never blocks.
     pub fn kill_keeper(&self) {
         lock(&self.keeper).kill();
     }
 
-    /// Does from here what the keeper does at the end of the time, in case that it hangs: goes over all processes of the
-    /// command once, and tells them to stand still. Do all do so?
+    /// Freezes the command from this process, in case the keeper hangs. Makes one pass over the
+    /// command's processes, and returns whether all are frozen.
     pub fn freeze_from_here(&self, freezing: &mut Freezing) -> bool {
         self.with_family(|family| freezing.go_on(family))
     }
 
-    /// The processes of the command at this moment.
+    /// Returns the PIDs of the command's current processes.
     #[must_use]
     pub fn processes(&self) -> Vec<i32> {
         let members = self.with_family(Family::members);
@@ -256,7 +258,7 @@ impl Kept {
     }
 }
 
-/// Hands every proof on as it comes, and the loss.
+/// Forwards each proof of ownership to the keeper, and finally the loss of ownership.
 fn relay(channel: &UnixStream, ownership: &Ownership) {
     let mut proved_until = ownership.proved_until();
     send(
@@ -275,7 +277,7 @@ fn relay(channel: &UnixStream, ownership: &Ownership) {
 }
 
 fn send(mut channel: &UnixStream, order: KeeperOrder) {
-    // A keeper that does not hear acts at the point up to which it may let the command run.
+    // A keeper that misses an order still acts at its last known deadline.
     let _unheard = channel.write(order.line().as_bytes());
 }
 
@@ -295,12 +297,13 @@ fn listen(channel: &UnixStream, keeper: &Mutex<Own>, left: &Family, mut tell: im
         }
         tell(Fate::Told(report));
     }
-    // It has ended, or it broke its word: then it goes, and what it kept is ours to end.
+    // The keeper has finished or violated the protocol. Kill it; this process must clean up any
+    // descendants.
     let pid = lock(keeper).pid();
     lock(keeper).kill();
     until_ended(pid);
     let _status = lock(keeper).wait();
-    // Only now all that it held is free.
+    // Report only now, when everything that the keeper held has been released.
     if let Some(report) = last_word {
         return tell(Fate::Told(report));
     }

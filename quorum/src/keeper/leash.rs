@@ -2,7 +2,7 @@
     unsafe_code,
     reason = "prepares a child between fork and exec, and this process for having children"
 )]
-//! What a child of ours is given before it becomes another program, and how a process hears of its end.
+//! Hooks that prepare a child between fork and exec, and signal setup for the parent.
 
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, FdFlag, fcntl};
@@ -18,8 +18,8 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::sync::OnceLock;
 
-/// The kernel kills this child when the thread that started it ends, however that comes. To be started by a
-/// thread that lives as long as the child shall, such as the main thread.
+/// Makes the kernel kill the child when the spawning thread exits for any reason. Spawn the child
+/// from a thread that lives long enough, such as the main thread.
 pub fn die_with_parent(child: &mut Command) {
     let parent = Pid::this();
     let ask = move || {
@@ -31,36 +31,39 @@ pub fn die_with_parent(child: &mut Command) {
             Err(Errno::ESRCH.into())
         }
     };
-    // SAFETY: between fork and exec it makes two system calls and neither allocates nor locks.
+    // SAFETY: the hook makes two system calls between fork and exec, and neither allocates nor
+    // locks.
     unsafe { child.pre_exec(ask) };
 }
 
-/// A parent that ignores SIGCHLD hands that on: the kernel would reap our children, and nobody hear their status.
+/// Restores the default action for SIGCHLD. An ignored SIGCHLD is inherited from the parent, and
+/// would make the kernel reap our children and discard their status.
 ///
 /// # Errors
-/// Never on Linux.
+/// Never fails on Linux.
 pub fn default_sigchld() -> nix::Result<()> {
     // SAFETY: the default action runs no code of ours.
     unsafe { signal(Signal::SIGCHLD, SigHandler::SigDfl) }.map(|_before| ())
 }
 
-/// Written to by the handler of TERM.
+/// The socket to which the SIGTERM handler writes.
 static TERM_BELL: OnceLock<UnixStream> = OnceLock::new();
 
 extern "C" fn ring(_term: libc::c_int) {
     let errno = Errno::last_raw();
     if let Some(mut bell) = TERM_BELL.get() {
-        // A full one rings already.
+        // If the socket is full, a wake-up is already pending.
         let _full = bell.write(&[0]);
     }
     Errno::set_raw(errno);
 }
 
-/// From now on TERM does not end this process: it brings a byte to this stream. A blocked signal would do that too, and stay
-/// blocked in every program that is started here; a handler ends with exec.
+/// Makes SIGTERM write a byte to the returned stream instead of terminating this process. This uses
+/// a handler because exec resets handlers, whereas a blocked signal would stay blocked in every
+/// child.
 ///
 /// # Errors
-/// When it was asked for before, or the system has no sockets.
+/// Fails on a second call, or if the socket pair cannot be created.
 pub fn hear_term() -> io::Result<UnixStream> {
     let (ear, bell) = UnixStream::pair()?;
     bell.set_nonblocking(true)?;
@@ -68,19 +71,20 @@ pub fn hear_term() -> io::Result<UnixStream> {
     if !is_first {
         return Err(io::ErrorKind::AlreadyExists.into());
     }
-    // SAFETY: the handler makes one system call, neither allocates nor locks, and leaves errno as it was.
+    // SAFETY: the handler makes one system call, neither allocates nor locks, and leaves errno as
+    // it was.
     unsafe { signal(Signal::SIGTERM, SigHandler::Handler(ring)) }?;
     Ok(ear)
 }
 
-/// How many files this process was to have open when it was started, if it may have more now: the soft limit and the hard one.
+/// The original soft and hard limits on open files, if this process has raised its limit.
 static FILES_BEFORE: OnceLock<(rlim_t, rlim_t)> = OnceLock::new();
 
-/// From now on this process may have as many files open as the system allows it. What it starts has the limit from before: programs that
-/// wait with `select` break where the numbers of files are large.
+/// Raises the limit on open files to the hard limit. Children get the original limit, because
+/// programs that use `select` break on large descriptor numbers.
 #[cfg(feature = "cluster")]
 pub(crate) fn open_many_files() {
-    // Whoever cannot has room for a few hundred commands.
+    // If this fails, the limit still suffices for a few hundred commands.
     if let Ok((soft, hard)) = nix::sys::resource::getrlimit(Resource::RLIMIT_NOFILE)
         && setrlimit(Resource::RLIMIT_NOFILE, hard, hard).is_ok()
     {
@@ -88,24 +92,27 @@ pub(crate) fn open_many_files() {
     }
 }
 
-/// This child has the limit from before [`open_many_files`].
+/// Gives the child the limit that applied before [`raise_file_limit`].
 pub(crate) fn open_few_files(child: &mut Command) {
     if let Some((soft, hard)) = FILES_BEFORE.get().copied() {
         let limit = move || Ok(setrlimit(Resource::RLIMIT_NOFILE, soft, hard)?);
-        // SAFETY: between fork and exec it makes one system call and neither allocates nor locks.
+        // SAFETY: the hook makes one system call between fork and exec, and neither allocates nor
+        // locks.
         unsafe { child.pre_exec(limit) };
     }
 }
 
-/// This child hears every signal: a blocked one, such as our TERM, would stay blocked across exec.
+/// Unblocks all signals in the child. A blocked signal, such as our SIGTERM, would stay blocked
+/// across exec.
 pub fn unblock_signals(child: &mut Command) {
     let unblock = || Ok(SigSet::empty().thread_set_mask()?);
-    // SAFETY: between fork and exec it makes one system call and neither allocates nor locks.
+    // SAFETY: the hook makes one system call between fork and exec, and neither allocates nor
+    // locks.
     unsafe { child.pre_exec(unblock) };
 }
 
-/// This child, and all that it starts, has these descriptors open under the numbers that they have here. No other child
-/// gets them, whoever starts one at this moment.
+/// Lets the child and its descendants inherit `descriptors` under their current numbers. No other
+/// child gets them, even if it is spawned concurrently.
 pub(crate) fn hand_down(child: &mut Command, descriptors: Vec<OwnedFd>) {
     let keep_open = move || {
         for descriptor in &descriptors {
@@ -113,34 +120,38 @@ pub(crate) fn hand_down(child: &mut Command, descriptors: Vec<OwnedFd>) {
         }
         Ok(())
     };
-    // SAFETY: between fork and exec it makes system calls and neither allocates nor locks.
+    // SAFETY: the hook only makes system calls between fork and exec, and neither allocates nor
+    // locks.
     unsafe { child.pre_exec(keep_open) };
 }
 
-/// The descriptor that a parent has handed down under this number.
+/// Takes ownership of a descriptor that was inherited from the parent.
 pub(crate) fn inherited(number: RawFd) -> nix::Result<OwnedFd> {
-    // SAFETY: the parent opened this descriptor for us, left it open across exec, and nobody else here has it.
+    // SAFETY: the parent opened this descriptor for us and left it open across exec, and nothing
+    // else in this process owns it.
     let descriptor = unsafe { OwnedFd::from_raw_fd(number) };
     fcntl(&descriptor, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC))?;
     Ok(descriptor)
 }
 
-/// This child is in a control group from its first instruction on: `entrance` is the group's `cgroup.procs`.
+/// Moves the child into a cgroup before exec. `procs_file` is the cgroup's `cgroup.procs`.
 pub(crate) fn begin_in(child: &mut Command, entrance: File) {
     let enter = move || Ok(write(&entrance, b"0").map(drop)?);
-    // SAFETY: between fork and exec it makes one system call and neither allocates nor locks.
+    // SAFETY: the hook makes one system call between fork and exec, and neither allocates nor
+    // locks.
     unsafe { child.pre_exec(enter) };
 }
 
-/// Starts this child in the control group with this directory. It is born there, whereas a process that moves into a group waits
-/// until every processor of the host has noticed, which takes ten milliseconds and more. None where the kernel cannot do it.
+/// Spawns the child directly in the cgroup whose directory is `group`. Moving a process into a
+/// cgroup instead waits for every CPU of the host, which takes ten milliseconds or more. Returns
+/// `None` if the kernel lacks support.
 ///
-/// Only for a process with one thread: until the child becomes the other program it is a copy of this one, which may need
-/// what another thread holds.
+/// The caller must be single-threaded: until exec the child is a copy of this process, and might
+/// need a lock that another thread holds.
 pub(crate) fn be_born_in(child: &mut Command, group: &File) -> io::Result<Option<Pid>> {
     /// Since Linux 5.7.
     const CLONE_INTO_CGROUP: u64 = 0x2_0000_0000;
-    /// `struct clone_args`, in 64-bit words: the flags, the signal of the end, the group.
+    /// Size of `struct clone_args` in 64-bit words. Only the flags, exit signal and cgroup are set.
     const WORDS: usize = 11;
     const EXIT_SIGNAL: usize = 4;
     const CGROUP: usize = 10;
@@ -149,8 +160,8 @@ pub(crate) fn be_born_in(child: &mut Command, group: &File) -> io::Result<Option
     arguments[EXIT_SIGNAL] = Signal::SIGCHLD as u64;
     arguments[CGROUP] = u64::try_from(group.as_raw_fd()).map_err(io::Error::other)?;
     let (mut ours, mut theirs) = UnixStream::pair()?;
-    // SAFETY: the call only reads the live array, whose size it is told. Like fork it gives the child its own copy of this
-    // process, which has no other thread.
+    // SAFETY: the call only reads the live array, whose size is passed with it. Like fork, it gives
+    // the child its own copy of this process, which has no other thread.
     let pid = unsafe {
         libc::syscall(
             libc::SYS_clone3,
@@ -162,14 +173,14 @@ pub(crate) fn be_born_in(child: &mut Command, group: &File) -> io::Result<Option
         Ok(0) => {
             let errno = child.exec().raw_os_error().unwrap_or(libc::EIO);
             let _unheard = theirs.write_all(&errno.to_be_bytes());
-            // SAFETY: it ends the child at once, and runs nothing of this program any more.
+            // SAFETY: `_exit` terminates the child at once, without running more of this program.
             unsafe { libc::_exit(127) }
         }
         Ok(pid) if pid > 0 => {
             drop(theirs);
             let mut errno = [0; 4];
             if ours.read_exact(&mut errno).is_err() {
-                // The other program has closed it.
+                // A successful exec closed the socket.
                 return Ok(Some(Pid::from_raw(pid)));
             }
             let _status = waitpid(Pid::from_raw(pid), None);
@@ -179,9 +190,10 @@ pub(crate) fn be_born_in(child: &mut Command, group: &File) -> io::Result<Option
     }
 }
 
-/// This child leads a session of its own, so that the end of ours does not reach it.
+/// Makes the child a session leader, so that the end of our session does not affect it.
 pub fn begin_session(child: &mut Command) {
     let lead = || Ok(setsid().map(drop)?);
-    // SAFETY: between fork and exec it makes one system call and neither allocates nor locks.
+    // SAFETY: the hook makes one system call between fork and exec, and neither allocates nor
+    // locks.
     unsafe { child.pre_exec(lead) };
 }

@@ -1,32 +1,32 @@
-//! What a keeper and the program that started it say to each other: one line each way, in plain text.
+//! Messages between a keeper and the program that started it. Each is one line of plain text.
 
 use std::time::Duration;
 
-/// [`Report::NotStarted`] because its time was over before the keeper was ready.
+/// The error number in [`Report::NotStarted`] if the deadline expired before the keeper was ready.
 pub const UNPROVED: i32 = libc::ECANCELED;
 
-/// To the keeper. The end of the stream means that whoever started it is dead.
+/// A message to the keeper. The end of the stream means that its parent is dead.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum KeeperOrder {
     /// The command may run until this point on CLOCK_BOOTTIME.
     Until(Duration),
-    /// It may not run any more: what is to be done at the end of its time is done now.
+    /// Take the action for an expired deadline now.
     Fence,
-    /// A frozen command goes on, until this point.
+    /// Resume a frozen command, with this deadline.
     Thaw(Duration),
-    /// End the command in good order: TERM, and KILL after this grace.
+    /// Stop the command cleanly: SIGTERM, and SIGKILL after this grace period.
     Stop(Duration),
-    /// KILL.
+    /// Kill the command with SIGKILL.
     Kill,
 }
 
-/// From the keeper. The end of the stream without [`Report::Ended`] means that it is dead.
+/// A message from the keeper. If the stream ends without [`Report::Ended`], the keeper is dead.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Report {
-    /// The command runs.
+    /// The command has started.
     Started {
-        /// Its process.
+        /// The command's PID.
         pid: i32,
     },
     /// The command could not be started.
@@ -36,19 +36,19 @@ pub enum Report {
     },
     /// TERM was sent.
     Terminating {
-        /// Because its time was over, and nobody said anything.
+        /// Whether the cause was an expired deadline rather than an order.
         unproved: bool,
     },
-    /// Nothing of it can run a line of its own code, until it is thawed or killed.
+    /// No process of the command can run user code until it is thawed or killed.
     Frozen,
-    /// It goes on.
+    /// The command has resumed.
     Thawed,
     /// KILL was sent: to the command, or to what it left behind.
     Killing {
-        /// How many processes were there.
+        /// The number of processes that were signalled.
         processes: u32,
     },
-    /// The command and everything it had started have ended.
+    /// The command and all its descendants have exited.
     Ended {
         /// The command's status; 128 + n after signal n.
         status: u8,
@@ -120,7 +120,8 @@ impl Report {
     }
 }
 
-/// CLOCK_BOOTTIME and every grace fit for some five hundred years.
+/// Converts to nanoseconds. A `u64` holds about 500 years, enough for CLOCK_BOOTTIME and any grace
+/// period.
 pub(super) fn nanoseconds(span: Duration) -> u64 {
     u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
 }

@@ -1,27 +1,28 @@
-//! Keeps commands, each with everything that it starts, and silences them in time without anybody's help.
+//! Supervises commands and their descendants, and stops or freezes them at a deadline without
+//! outside help.
 //!
 //! ```text
 //!   a program ──socket──► keeper ──────► CMD ──► grandchildren …
-//!   (qctl, a monitor)     holds the point in time up to which CMD may run
+//!   (qctl, a monitor)     holds the deadline up to which CMD may run
 //! ```
 //!
-//! A *keeper* is a small process of its own, the same program in a hidden role. What it does when the time is over and
-//! nobody has prolonged it is one of two things ([`AtTheEnd`]):
+//! A *keeper* is a small separate process: the same program in a hidden role. If the deadline
+//! expires without being extended, the keeper takes one of two actions ([`AtTheEnd`]):
 //!
-//! | | at that point | when the program that started it is gone |
+//! | | at the deadline | when the parent program is gone |
 //! |---|---|---|
-//! | stop | TERM, a grace, KILL | KILL |
-//! | freeze | all processes stand still within milliseconds, and can be thawed | they are frozen, then killed |
+//! | stop | TERM, a grace period, KILL | KILL |
+//! | freeze | all processes freeze within milliseconds, and can be thawed | freeze, then KILL |
 //!
 //! Invariants:
-//! * one keeper has one command; the end of one is never the end of another's;
-//! * nothing below a keeper outlives it, and it says [`Report::Ended`] only when nothing is left below;
-//! * a keeper that was killed takes its command with it: the kernel kills the command, and whoever started the keeper
-//!   kills the rest;
-//! * all points in time are on CLOCK_BOOTTIME, so a host that slept wakes up late and knows it.
+//! * each keeper has one command, and terminating it never affects another keeper's command;
+//! * no descendant outlives its keeper, which sends [`Report::Ended`] only when none is left;
+//! * a killed keeper takes its command with it: the kernel kills the command, and the keeper's
+//!   parent kills the rest;
+//! * all times are on CLOCK_BOOTTIME, so a host that resumes from suspend notices that it is late.
 //!
-//! A program that uses this module calls [`keep`] when its first argument is [`ROLE`], and starts the rest of its
-//! children with [`Own::start`].
+//! A program that uses this module calls [`keep`] when its first argument is [`ROLE`], and starts
+//! all its other children with [`Own::start`].
 
 mod cgroup;
 pub(crate) mod deadline;
@@ -34,7 +35,7 @@ mod own;
 mod processes;
 mod terminal;
 
-// The path under which it was released.
+// Keeps the released path of `monitor` working.
 #[cfg(feature = "cluster")]
 #[doc(hidden)]
 pub use crate::monitor;
@@ -50,5 +51,5 @@ pub use own::Own;
 #[cfg(feature = "cluster")]
 pub(crate) use processes::{below, children};
 
-/// The hidden name under which a program runs as a keeper: its first argument.
+/// The hidden first argument that makes a program run as a keeper.
 pub const ROLE: &str = "keep-command";

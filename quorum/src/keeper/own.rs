@@ -1,8 +1,9 @@
-//! The children that this process has started itself, apart from those that came to it.
+//! Tracks the children that this process spawned, as opposed to orphans that it adopted.
 //!
-//! A program that keeps commands is a *child subreaper*: when a keeper is killed, what it kept becomes the program's own
-//! children, and has to die. The kernel does not tell which child came by itself, so this file remembers the others.
-//! Keepers are among them: while one lives, what it keeps is below it.
+//! A program that uses keepers is a *child subreaper*: when a keeper is killed, the program adopts
+//! the keeper's descendants and must kill them. The kernel does not report which children were
+//! adopted, so this module records the spawned ones. These include the keepers: while a keeper
+//! lives, its command's processes remain its descendants.
 
 use super::leash::open_few_files;
 use super::processes::{below, children};
@@ -15,14 +16,15 @@ use std::io;
 use std::process::{Child, Command, ExitStatus};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Taken while a child is started, while one is reaped, and while orphans are told apart from them.
+/// The PIDs of spawned children. Locked while spawning, reaping or identifying orphans.
 static STARTED: Mutex<BTreeSet<Pid>> = Mutex::new(BTreeSet::new());
 
 fn started() -> MutexGuard<'static, BTreeSet<Pid>> {
     STARTED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A child of this process that is none of a dead keeper's. It lives on when this value is dropped.
+/// A child that this process spawned, as opposed to a dead keeper's orphan. Dropping this value
+/// does not kill the child.
 #[derive(Debug)]
 pub struct Own {
     child: Child,
@@ -31,10 +33,10 @@ pub struct Own {
 }
 
 impl Own {
-    /// Starts it.
+    /// Spawns the child.
     ///
     /// # Errors
-    /// Those of [`Command::spawn`].
+    /// Returns the errors of [`Command::spawn`].
     pub fn start(command: &mut Command) -> io::Result<Self> {
         open_few_files(command);
         let mut started = started();
@@ -49,30 +51,30 @@ impl Own {
         })
     }
 
-    /// Its process.
+    /// Returns the child's PID.
     #[must_use]
     pub fn pid(&self) -> Pid {
         self.pid
     }
 
-    /// Its process, as long as that number cannot be another's.
+    /// Returns the child's PID, or `None` once it has been reaped and the PID may be reused.
     pub(super) fn surely(&self) -> Option<Pid> {
         (!self.was_waited_for).then_some(self.pid)
     }
 
-    /// KILL to it, unless it was waited for.
+    /// Sends SIGKILL to the child, unless it has been reaped.
     pub fn kill(&mut self) {
-        // It may have ended by itself.
+        // The child may have exited already.
         let _gone = self.child.kill();
     }
 
-    /// Waits for its end.
+    /// Waits for the child to exit.
     ///
     /// # Errors
-    /// When somebody else has waited for it.
+    /// Fails if other code has already reaped the child.
     pub fn wait(&mut self) -> io::Result<ExitStatus> {
         until_ended(self.pid);
-        // From here on its number can be given to an orphan: it is forgotten under the same lock.
+        // An orphan can reuse the PID once it is reaped, so remove it under the same lock.
         let mut started = started();
         let status = self.child.wait();
         started.remove(&self.pid);
@@ -81,13 +83,14 @@ impl Own {
     }
 }
 
-/// Waits until this child has ended, and leaves its status and its number where they are.
+/// Waits until the child has exited, without reaping it.
 pub(super) fn until_ended(child: Pid) {
     let ended = WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT;
     while waitid(Id::Pid(child), ended) == Err(Errno::EINTR) {}
 }
 
-/// Kills, once, every process that came to this one from a keeper that is dead; was there none?
+/// Sends SIGKILL once to every process adopted from a dead keeper. Returns `true` if there was
+/// none.
 pub(super) fn end_orphans() -> bool {
     let started = started();
     let mut none_left = true;
@@ -95,7 +98,7 @@ pub(super) fn end_orphans() -> bool {
         if started.contains(&orphan) {
             continue;
         }
-        // What it has started comes to this process when it ends.
+        // When the orphan exits, this process adopts its children.
         none_left = false;
         for pid in below(orphan).into_iter().chain([orphan]) {
             let _gone = kill(pid, Signal::SIGKILL);

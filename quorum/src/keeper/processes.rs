@@ -1,4 +1,4 @@
-//! What /proc says about processes: who started whom, and who stands still.
+//! Reads the process tree and thread states from /proc.
 
 use nix::unistd::Pid;
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,17 +6,17 @@ use std::fs::{read_dir, read_to_string};
 use std::path::Path;
 use std::sync::OnceLock;
 
-/// Everything below this process at this moment.
+/// Returns the current descendants of `root`.
 ///
-/// It takes as much work as there are processes below it, however many others the host has: at the end of a lease many keepers do
-/// this at once, and what they are to freeze needs the processors as well.
+/// The cost depends only on the number of descendants, not on the host's other processes. When a
+/// lease expires, many keepers call this at once, and the processes being frozen need CPU time too.
 pub(crate) fn below(root: Pid) -> Vec<Pid> {
     let mut found = Vec::new();
     walk(root, |pid| found.push(pid));
     found
 }
 
-/// Shows each process below this one, and only then looks for the children of that.
+/// Visits each descendant of `root` before listing that descendant's children.
 pub(super) fn walk(root: Pid, mut show: impl FnMut(Pid)) {
     let host = (!lists_children()).then(Parents::now);
     let children = |parent| match &host {
@@ -26,7 +26,7 @@ pub(super) fn walk(root: Pid, mut show: impl FnMut(Pid)) {
     let (mut seen, mut next) = (BTreeSet::from([root]), vec![root]);
     while let Some(parent) = next.pop() {
         for child in children(parent) {
-            // A number may have been given to another process meanwhile.
+            // A PID may have been reused in the meantime.
             if seen.insert(child) {
                 show(child);
                 next.push(child);
@@ -35,7 +35,7 @@ pub(super) fn walk(root: Pid, mut show: impl FnMut(Pid)) {
     }
 }
 
-/// The children of this process, also those that came to it when their own parent had ended.
+/// Returns the children of `parent`, including adopted orphans.
 pub(crate) fn children(parent: Pid) -> Vec<Pid> {
     if lists_children() {
         listed_children(parent)
@@ -44,7 +44,7 @@ pub(crate) fn children(parent: Pid) -> Vec<Pid> {
     }
 }
 
-/// Does the kernel list the children of a process? Most do (`CONFIG_PROC_CHILDREN`).
+/// Returns whether the kernel lists a process's children. Most do (`CONFIG_PROC_CHILDREN`).
 fn lists_children() -> bool {
     static LISTS: OnceLock<bool> = OnceLock::new();
     *LISTS.get_or_init(|| Path::new("/proc/thread-self/children").exists())
@@ -69,7 +69,7 @@ fn listed_children(parent: Pid) -> Vec<Pid> {
         .collect()
 }
 
-/// Every process, by its parent, at this moment: for a kernel that does not list the children of one.
+/// A snapshot of all processes by parent, for kernels that do not list children.
 struct Parents(BTreeMap<i32, Vec<Pid>>);
 
 impl Parents {
@@ -89,22 +89,22 @@ impl Parents {
     }
 }
 
-/// What a thread does, as far as it matters here.
+/// A thread's scheduler state, simplified.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Doing {
-    /// It runs, or will when the processor is free.
+    /// Running or runnable.
     Runs,
-    /// It waits for something, and goes on when that comes.
+    /// In interruptible sleep.
     Sleeps,
-    /// It was stopped by a signal.
+    /// Stopped by a signal.
     Stands,
-    /// It waits in the kernel for a device, and sees a signal only afterwards.
+    /// Waiting in the kernel for a device. Signals are delivered only afterwards.
     Hangs,
-    /// It has ended.
+    /// Dead or a zombie.
     Ended,
 }
 
-/// What each thread of a process does; empty when the process is gone.
+/// Returns the state of each thread of a process, or nothing if the process is gone.
 pub(super) fn threads(pid: Pid) -> Vec<Doing> {
     let task = format!("/proc/{pid}/task");
     numbers_in(&task)

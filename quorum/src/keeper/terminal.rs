@@ -1,23 +1,23 @@
-//! The terminal that `qctl` was started from, handed to the command for as long as it runs.
+//! Hands the terminal that `qctl` was started from to the command while it runs.
 //!
-//! The command leads a process group of its own, and a terminal lets only its foreground group read. So the
-//! command's group becomes that one: `-- sh` can be typed into, and ^C reaches the command and not `qctl`,
-//! which gives the disk back when the command has ended.
+//! The command leads its own process group, and only the foreground group may read from a terminal.
+//! The command's group is therefore put in the foreground: `-- sh` is interactive, and ^C reaches
+//! the command instead of `qctl`, which releases the disk when the command exits.
 //!
-//! Never does: job control. A command that ^Z stops is continued at once: an owner that stands still is of no
-//! use to anybody.
+//! Job control is not supported. A command stopped by ^Z is continued at once, because a stopped
+//! owner is useless.
 
 use nix::unistd::{Pid, getpgid, getppid, tcgetpgrp, tcsetpgrp};
 use std::io::{Stdin, stdin};
 
-/// A terminal on standard input, in whose foreground the parent was.
+/// The terminal on standard input, on which the parent was in the foreground.
 pub(super) struct Terminal {
     input: Stdin,
     parents_group: Pid,
 }
 
 impl Terminal {
-    /// None when standard input is no terminal, or when it is somebody else's at this moment.
+    /// Returns `None` if standard input is not a terminal, or the parent is not in the foreground.
     pub(super) fn of_parent() -> Option<Self> {
         let input = stdin();
         let parents_group = getpgid(Some(getppid())).ok()?;
@@ -28,13 +28,13 @@ impl Terminal {
         })
     }
 
-    /// The command's group may read. The caller blocks SIGTTOU.
+    /// Puts the command's process group in the foreground. The caller must block SIGTTOU.
     pub(super) fn hand_to(&self, group: Pid) {
-        // The command may have ended by itself; then it needs no terminal.
+        // The command may have exited already, and then needs no terminal.
         let _gone = tcsetpgrp(&self.input, group);
     }
 
-    /// Whoever started us may read again.
+    /// Puts the parent's process group back in the foreground.
     pub(super) fn take_back(&self) {
         // The terminal may have been hung up.
         let _gone = tcsetpgrp(&self.input, self.parents_group);

@@ -1,4 +1,4 @@
-//! What a type of others says of itself: its parameters, and how long it may take.
+//! The self-description of a third-party resource type: its parameters and timeouts.
 
 use super::errand::PROGRAMS;
 use super::{Outcome, Trouble};
@@ -7,17 +7,17 @@ use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
-/// What a type is, and what it wants to know.
+/// The description of a resource type and its parameters.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Description {
-    /// What it is, in one line.
+    /// A one-line summary.
     pub about: String,
-    /// What it wants to know.
+    /// The parameters that the type accepts.
     pub parameters: Vec<Parameter>,
-    /// How long each of its actions may take.
+    /// The timeout of each action.
     pub times: BTreeMap<String, Duration>,
-    /// What has to be on a node that runs it.
+    /// The files that a node needs to run this type.
     pub needs: Vec<Need>,
 }
 
@@ -25,9 +25,9 @@ pub struct Description {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Need {
-    /// Its whole path, or the name of a program.
+    /// The full path, or the name of a program.
     pub file: String,
-    /// Where it comes from, such as a package.
+    /// Where to get the file, such as a package.
     pub from: String,
 }
 
@@ -35,23 +35,23 @@ pub struct Need {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Parameter {
-    /// Its name.
+    /// The parameter's name.
     pub name: String,
-    /// What it is, in one line.
+    /// A one-line summary.
     pub about: String,
-    /// There is no resource without it.
+    /// Whether every resource needs this parameter.
     pub is_required: bool,
-    /// What it is when nobody says so.
+    /// The default value.
     pub default: Option<String>,
-    /// The only values that it can have; none means any.
+    /// The allowed values. If empty, any value is allowed.
     pub choice: Vec<String>,
 }
 
 impl Description {
-    /// Has this node all that the type needs?
+    /// Checks that this node has everything that the type needs.
     ///
     /// # Errors
-    /// When something is missing, all of it.
+    /// Returns an error that lists all missing files.
     pub fn fits_here(&self) -> Outcome {
         let missing = self.needs.iter().filter(|need| !need.is_here());
         let missing: Vec<String> = missing.map(Need::to_string).collect();
@@ -61,10 +61,10 @@ impl Description {
         Err(Trouble(format!("this node lacks {}", missing.join(", "))))
     }
 
-    /// Holds parameters against it. What is wrong is told in the words of the type.
+    /// Validates parameters. Error messages quote the type's own description.
     ///
     /// # Errors
-    /// When one is missing, unknown, or none of its choice.
+    /// Fails if a parameter is missing, is unknown, or has a value that is not allowed.
     pub fn check(&self, given: &BTreeMap<String, String>) -> Outcome {
         for (name, value) in given {
             let Some(known) = self.parameters.iter().find(|known| known.name == *name) else {
@@ -96,7 +96,7 @@ impl Description {
 }
 
 impl Need {
-    /// Is it on this node?
+    /// Returns whether the file exists on this node.
     fn is_here(&self) -> bool {
         if self.file.contains('/') {
             return Path::new(&self.file).exists();

@@ -1,7 +1,7 @@
-//! Another program, run to its end: for so long at most, and gone with everything below it when that is over.
+//! Runs a subprocess to completion, and kills it and its descendants on timeout.
 //!
-//! What it leaves in the background on purpose, a service, may hold its outputs. They are read on for as long as this process
-//! lives: a service whose output nobody takes would stand still, or die of it.
+//! A daemon that the subprocess deliberately leaves running may keep the output pipes open. They
+//! are drained for as long as this process lives, because the daemon would otherwise block or die.
 
 use super::{Outcome, Place, Trouble};
 use crate::keeper::{Own, below, unblock_signals};
@@ -20,64 +20,65 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Where programs are looked for.
+/// The `PATH` of subprocesses.
 pub(super) const PROGRAMS: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// What is kept of the end of its standard error.
+/// Number of trailing bytes of standard error that are kept.
 const ERRORS_MAX: usize = 8 << 10;
 
-/// What is read at once, and at most after its end.
+/// The size of one read, and the limit on output read after the exit, in bytes.
 const CHUNK: usize = 16 << 10;
 const LAST_WORDS_MAX: usize = 4 << 20;
 
-/// What was killed is gone by then, unless it hangs in the kernel.
+/// Time within which a killed process exits, unless it is blocked in the kernel.
 const KILLED_WITHIN: Duration = Duration::from_secs(1);
 
-/// So often it is said that it still works: whoever waits for it does not know how long it may take.
+/// Interval between reports that the subprocess is still running, for callers that do not know its
+/// timeout.
 const SIGN_EVERY: Duration = Duration::from_secs(10);
 
-/// How often the processes below are looked for and killed: one can be forked while another dies.
+/// Number of passes that kill the descendants, since one can be forked while another dies.
 const KILLS: u32 = 3;
 
-/// Whoever listens to a program.
+/// A callback that observes a running subprocess.
 pub(super) type Hear<'a> = dyn FnMut(Sign<'_>) -> Result<Heard, Trouble> + 'a;
 
-/// A program and what it is given.
+/// A program with its input and timeout.
 pub(super) struct Errand {
     command: Command,
     input: Vec<u8>,
     within: Duration,
 }
 
-/// How it ended.
+/// The result of a subprocess that has exited.
 #[derive(Debug)]
 pub(super) struct Ended {
-    /// Its status, or 128 + n after signal n.
+    /// The exit status, or 128 + n after signal n.
     pub(super) status: i32,
-    /// The end of what it wrote on its standard error.
+    /// The tail of standard error.
     pub(super) errors: String,
 }
 
-/// What there is to know of it while it runs.
+/// An event from a running subprocess.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Sign<'a> {
-    /// It has written this on its standard output.
+    /// Bytes from standard output.
     Words(&'a [u8]),
-    /// It has been at work for so long, and nothing else is known.
+    /// The subprocess is still running after this time.
     Works(Duration),
 }
 
-/// What a sign means for the time that it has.
+/// The effect of an event on the timeout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Heard {
-    /// Nothing.
+    /// The timeout keeps running.
     Words,
-    /// The time begins anew.
+    /// The timeout starts again.
     Progress,
 }
 
 impl Errand {
-    /// This program, for this resource. It may take so long.
+    /// Prepares to run `program` for the resource at `place`, with the timeout `within`.
     pub(super) fn new(program: &OsStr, place: &Place, within: Duration) -> Self {
         let mut command = Command::new(program);
         command
@@ -102,18 +103,18 @@ impl Errand {
         }
     }
 
-    /// For its arguments and its environment.
+    /// Returns the command, for setting arguments and environment variables.
     pub(super) fn command(&mut self) -> &mut Command {
         &mut self.command
     }
 
-    /// What it reads on its standard input.
+    /// Sets the contents of standard input.
     pub(super) fn reading(mut self, input: Vec<u8>) -> Self {
         self.input = input;
         self
     }
 
-    /// Runs it. `hear` learns what it does, and may end it by an error.
+    /// Runs the subprocess. `observer` receives its events, and can kill it by returning an error.
     pub(super) fn run(mut self, hear: &mut Hear<'_>) -> Result<Ended, Trouble> {
         let name = self.command.get_program().display().to_string();
         let cannot = |error: io::Error| Trouble(format!("{name} cannot be run: {error}"));
@@ -125,7 +126,7 @@ impl Errand {
             .stdout(their_out)
             .stderr(their_err);
         let mut running = Running::start(&mut self.command, out, err).map_err(cannot)?;
-        // It holds the other ends of the pipes.
+        // The `Command` holds the write ends of the pipes.
         drop(self.command);
         let begun = Instant::now();
         let mut until = begun + self.within;
@@ -156,7 +157,7 @@ impl Errand {
     }
 }
 
-/// A file and no pipe: whoever does not read it blocks nobody.
+/// Puts the input into a memory file. A pipe could block us if the child does not read it.
 fn standard_input(bytes: &[u8]) -> io::Result<Stdio> {
     if bytes.is_empty() {
         return Ok(Stdio::null());
@@ -169,7 +170,7 @@ fn standard_input(bytes: &[u8]) -> io::Result<Stdio> {
 
 struct Running {
     child: Own,
-    /// Closed when the child has ended, and is still to be waited for.
+    /// A pipe that is closed when the child has exited but is not yet reaped.
     lives: Option<PipeReader>,
     out: Option<PipeReader>,
     err: Option<PipeReader>,
@@ -202,12 +203,12 @@ impl Running {
         self.lives.is_some()
     }
 
-    /// Until it says something, has ended, or the time is over.
+    /// Waits for output, the child's exit or the timeout.
     fn wait(&mut self, left: Duration) -> io::Result<()> {
         let pipes = [&self.lives, &self.out, &self.err];
         let open = pipes.into_iter().flatten().map(AsFd::as_fd);
         let mut polled: Vec<PollFd<'_>> = open.map(for_reading).collect();
-        // Rounded up: a wait of nothing would turn in circles.
+        // Round up, because a zero timeout would spin.
         let left = left + Duration::from_millis(1);
         let left = PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX);
         match poll(&mut polled, left) {
@@ -221,7 +222,7 @@ impl Running {
         Ok(())
     }
 
-    /// Takes what it has said, up to about so much.
+    /// Reads pending output, up to about `most` bytes per pipe.
     fn listen(&mut self, hear: &mut Hear<'_>, most: usize) -> Result<Heard, Trouble> {
         let mut heard = Heard::Words;
         let mut trouble = None;
@@ -250,10 +251,11 @@ impl Running {
         trouble.map_or(Ok(heard), Err)
     }
 
-    /// Ends it and everything below it; why, and what could not be ended.
+    /// Kills the child and its descendants. Returns `why` as an error, noting if the child hangs.
     fn kill(mut self, why: String) -> Trouble {
         let root = self.child.pid();
-        // Who stands still reacts to nobody's death. Each signal may come too late.
+        // Stop the processes first, so that none reacts to another's death. Any of them may already
+        // be gone.
         let _gone = killpg(root, Signal::SIGSTOP);
         for _ in 0..KILLS {
             for pid in below(root) {
@@ -272,7 +274,7 @@ impl Running {
         }
         let hangs = self.lives();
         let mut child = self.child;
-        // Somebody has to, whenever it ends.
+        // Reap the child whenever it exits.
         thread::spawn(move || child.wait());
         Trouble(if hangs {
             format!("{why}, but process {root} hangs in the kernel")
@@ -298,7 +300,8 @@ fn for_reading(pipe: BorrowedFd<'_>) -> PollFd<'_> {
     PollFd::new(pipe, PollFlags::POLLIN)
 }
 
-/// Reads what there is, up to about so much or until `take` has enough; a pipe that has ended becomes none.
+/// Reads up to about `most` available bytes, or until `take` returns `false`. Sets `pipe` to `None`
+/// at the end of the stream.
 fn read(pipe: &mut Option<PipeReader>, most: usize, take: &mut dyn FnMut(&[u8]) -> bool) {
     let mut chunk = [0; CHUNK];
     let mut taken = 0;
@@ -318,7 +321,7 @@ fn read(pipe: &mut Option<PipeReader>, most: usize, take: &mut dyn FnMut(&[u8]) 
     }
 }
 
-/// Somebody has kept the other end.
+/// Drains a pipe whose write end another process has kept open.
 fn read_on(mut pipe: PipeReader) -> io::Result<()> {
     fcntl(&pipe, FcntlArg::F_SETFL(OFlag::empty()))?;
     let read_on = move || io::copy(&mut pipe, &mut io::sink());
@@ -326,22 +329,22 @@ fn read_on(mut pipe: PipeReader) -> io::Result<()> {
     Ok(())
 }
 
-/// The last line that says something.
+/// Returns the last non-blank line.
 pub(super) fn last_line(text: &str) -> Option<&str> {
     text.lines().map(str::trim).rfind(|line| !line.is_empty())
 }
 
-/// Splits what comes in pieces into lines of a bounded length.
+/// Splits a stream of chunks into lines of bounded length.
 #[derive(Default)]
 pub(super) struct Lines {
     begun: Vec<u8>,
 }
 
 impl Lines {
-    /// The longest line.
+    /// Maximum line length in bytes.
     pub(super) const BYTES_MAX: usize = 64 << 10;
 
-    /// Takes a piece, and hands on each line that it completes.
+    /// Appends a chunk, and passes each completed line to `line`.
     pub(super) fn take(&mut self, piece: &[u8], line: &mut dyn FnMut(&[u8]) -> Outcome) -> Outcome {
         let mut parts = piece.split(|byte| *byte == b'\n').peekable();
         while let Some(part) = parts.next() {
@@ -357,7 +360,7 @@ impl Lines {
         Ok(())
     }
 
-    /// Hands on what is left without the end of a line.
+    /// Passes the final, unterminated line to `line`.
     pub(super) fn end(self, line: &mut dyn FnMut(&[u8]) -> Outcome) -> Outcome {
         line(&self.begun)
     }

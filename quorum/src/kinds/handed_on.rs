@@ -1,7 +1,9 @@
-//! Who has another daemon do the work, as `docker run` and `systemctl start` do: that is not below the group, so it would run on when this
-//! node has no right to the group any more, beside the node that has it now.
+//! Detects resources that delegate their work to another daemon, as `docker run` and
+//! `systemctl start` do. That work runs outside the group, so it would continue after this node
+//! loses its lease, while another node runs the group too.
 //!
-//! New resources of that kind are refused, and what to take instead is named. Those that are there run on, and `status` warns of them.
+//! New resources of that kind are rejected with a suggested alternative. Existing ones keep
+//! running, and `status` warns about them.
 
 use super::{COMMAND, argv, ocf, unit};
 use std::collections::BTreeMap;
@@ -10,13 +12,13 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-/// Work that nothing could stop in time.
+/// Delegated work, which the cluster could not stop in time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct HandedOn {
-    /// Who does it.
+    /// The daemon or subsystem that does the work.
     pub by: String,
-    /// What to make a resource instead.
+    /// The suggested alternative.
     pub instead: String,
 }
 
@@ -28,7 +30,7 @@ impl HandedOn {
         }
     }
 
-    /// Why a new resource is refused.
+    /// Returns the reason for rejecting a new resource.
     #[must_use]
     pub fn why(&self) -> String {
         format!(
@@ -60,11 +62,12 @@ const DATABASE: &str =
 const SAMBA: &str = "make the whole server the resource: --service smbd";
 const XINETD: &str = "make that service the resource: --service xinetd";
 
-/// Its instance is run by a service of SAP's own, where there is one.
+/// An agent that delegates to SAP's own systemd service, if one exists.
 const SAP_INSTANCE: &str = "ocf:heartbeat:SAPInstance";
 
-/// Agents of the resource-agents project. Those that activate a volume, such as `LVM-activate` and `crypt`, are not among them: they
-/// leave a mapping in the kernel and no program, and the file system and the services on that mapping are fenced and frozen.
+/// The delegating agents of the resource-agents project. Agents that activate a volume, such as
+/// `LVM-activate` and `crypt`, are not listed: they leave only a mapping in the kernel, and the
+/// file system and services on it are fenced and frozen.
 const AGENTS: &[(&[&str], &str, &str)] = &[
     (&["docker", "docker-compose"], "dockerd", CONTAINER),
     (&["podman"], "podman", CONTAINER),
@@ -91,7 +94,7 @@ const AGENTS: &[(&[&str], &str, &str)] = &[
     (&["Xinetd"], "xinetd", XINETD),
 ];
 
-/// Services that other programs give their work, or that only set up the kernel.
+/// Services whose work runs in other processes, or that only configure the kernel.
 const UNITS: &[(&[&str], &str, &str)] = &[
     (&["docker", "containerd"], "another daemon", CONTAINER),
     (
@@ -111,7 +114,7 @@ const UNITS: &[(&[&str], &str, &str)] = &[
     ),
 ];
 
-/// Programs that hand on what they are asked for, and the words by which they are asked to run something.
+/// Programs that delegate to a daemon, with the subcommands that start something.
 const TOOLS: &[(&str, &[&str], &str, &str)] = &[
     (
         "docker",
@@ -145,16 +148,16 @@ fn own_unit(name: &str) -> String {
     OWN_UNIT.replace("NAME", name)
 }
 
-/// Words that stand before a command in a script.
+/// Words that can precede a command in a script.
 const BEFORE: &[&str] = &[
     "if", "then", "else", "elif", "while", "until", "do", "!", "exec", "sudo", "nohup", "ocf_run",
     "-q",
 ];
 
-/// No script is longer.
+/// Maximum number of bytes read from a script.
 const SCRIPT_MAX: u64 = 1 << 20;
 
-/// By what its settings alone say.
+/// Detects delegation from a resource's settings alone.
 #[must_use]
 pub fn by_settings(kind: &str, parameters: &BTreeMap<String, String>) -> Option<HandedOn> {
     if kind == COMMAND {
@@ -177,7 +180,7 @@ pub fn by_settings(kind: &str, parameters: &BTreeMap<String, String>) -> Option<
     named(AGENTS, agent)
 }
 
-/// The same, and by what its agent or program does on this node.
+/// Detects delegation from the settings, and by inspecting the agent or program on this node.
 #[must_use]
 pub fn by_resource(kind: &str, parameters: &BTreeMap<String, String>) -> Option<HandedOn> {
     let known = by_settings(kind, parameters);
@@ -185,13 +188,14 @@ pub fn by_resource(kind: &str, parameters: &BTreeMap<String, String>) -> Option<
     known.or_else(|| by_program(&script_of(kind, parameters)?))
 }
 
-/// Can only a node that may run it tell who does its work?
+/// Returns whether delegation can be detected only on a node that may run the resource.
 #[must_use]
 pub fn is_known_there(kind: &str, parameters: &BTreeMap<String, String>) -> bool {
     kind == SAP_INSTANCE || script_of(kind, parameters).is_some()
 }
 
-/// The program that tells what this starts, where nothing else does. Agents of the resource-agents project are known.
+/// Returns the program to inspect if the settings do not reveal what the resource starts. Agents of
+/// the resource-agents project are known and need no inspection.
 #[must_use]
 pub fn script_of(kind: &str, parameters: &BTreeMap<String, String>) -> Option<PathBuf> {
     if kind == "program" {
@@ -225,7 +229,7 @@ fn sap_service(instance: &str) -> Option<String> {
     is_number.then(|| format!("SAP{system}_{number}"))
 }
 
-/// By what the service is known for.
+/// Detects delegation from the name of a well-known service.
 pub(super) fn by_unit(service: &str) -> Option<HandedOn> {
     named(UNITS, service.strip_suffix(".service")?)
 }
@@ -235,14 +239,14 @@ fn named(known: &[(&[&str], &str, &str)], name: &str) -> Option<HandedOn> {
     found.map(|(_, by, instead)| HandedOn::new(by, instead))
 }
 
-/// By a command, and by what it may have a shell do.
+/// Detects delegation in a command, including arguments that may be shell code.
 pub(super) fn by_command(argv: &[String]) -> Option<HandedOn> {
     let words: Vec<&str> = argv.iter().map(String::as_str).collect();
     let scripts = argv.iter().filter(|word| word.contains(' '));
     by_words(&words).or_else(|| scripts.into_iter().find_map(|script| by_text(script)))
 }
 
-/// By the text of a program, where that is a script.
+/// Detects delegation in a program, if it is a script.
 pub(super) fn by_program(path: &Path) -> Option<HandedOn> {
     let mut script = Vec::new();
     let file = File::open(path).ok()?;
@@ -272,7 +276,7 @@ fn by_words(words: &[&str]) -> Option<HandedOn> {
     let plain = |word: &&&str| !word.starts_with('-');
     let mut arguments = arguments.iter().filter(plain);
     let verb = arguments.next()?;
-    // A script may get it from whoever calls it.
+    // The subcommand may be a variable that the script's caller sets.
     if !verbs.contains(verb) && !verb.contains('$') {
         return None;
     }

@@ -1,23 +1,25 @@
-//! The types of resources that this program brings itself: addresses, file systems, units, agents.
+//! The built-in resource types: addresses, file systems, units, agents.
 //!
 //! ```text
 //!   node ──► monitor ──► worker of a resource, in its group's control group
-//!              │           start, check again and again, stop
-//!              └─ silence, restore, clear: what has to work while the group stands still, or is dead
+//!              │           start, check periodically, stop
+//!              └─ silence, restore, clear: must work while the group is frozen or dead
 //! ```
 //!
-//! A worker is a process of its own, so a type may wait for the kernel or for a program as long as it must: only its own
-//! resource waits with it. The monitor runs outside the groups, so it needs no help of anything that is frozen. It silences
-//! and restores on a thread of its own process, where a type starts no program. It clears in a process like the worker's.
+//! A worker is a separate process, so a type may block on the kernel or a program for as long as
+//! necessary, and delays only its own resource. The monitor runs outside the groups and depends on
+//! nothing that is frozen. It calls `silence` and `restore` on one of its own threads, where a type
+//! must not start programs. It calls `clear` in a process like the worker.
 //!
-//! Each module has `pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble>`. It looks at the parameters alone, and never at
-//! the host: so whoever types them learns at once what is wrong with them.
+//! Each module has `pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble>`. This validates
+//! only the parameters and never inspects the host, so the operator gets errors at once.
 //!
 //! Invariants:
-//! * a program that a type starts leads a process group of its own: the TERM of a stop is for the worker alone;
-//! * starting what runs, stopping what does not, silencing what is silent and clearing what is gone are successes;
-//! * after `silence` no client reaches the resource on this node;
-//! * after `clear` nothing of it is left here, or the answer names what is.
+//! * a program that a type starts leads its own process group, because the SIGTERM of a stop is
+//!   only for the worker;
+//! * `start`, `stop`, `silence` and `clear` are idempotent;
+//! * after `silence`, no client can reach the resource on this node;
+//! * after `clear`, nothing of the resource is left on this node, or the error names what is.
 
 pub mod filesystem;
 mod table;
@@ -45,89 +47,95 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use thiserror::Error;
 
-/// What a resource is, and where.
+/// A resource's definition and the context in which it runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Place {
-    /// Its type, as people type it: `address`, `ocf:heartbeat:apache`.
+    /// The resource type, as the operator writes it: `address`, `ocf:heartbeat:apache`.
     pub kind: String,
     /// The cluster's name.
     pub cluster: String,
     /// This node's name.
     pub node: String,
-    /// Its group.
+    /// The group's name.
     pub group: String,
-    /// Its name in the group.
+    /// The resource's name within the group.
     pub resource: String,
-    /// The assignment under which the group runs here: the text of a position, which grows with each.
+    /// The assignment under which the group runs here, as the text of a log position. It grows with
+    /// each assignment.
     pub assignment: String,
-    /// What its type wants to know.
+    /// The type-specific parameters.
     pub parameters: BTreeMap<String, String>,
-    /// Where the cluster reached its nodes that are not heard any more. Such a machine may hang, and its kernel answer for
-    /// what it has lost.
+    /// The addresses of the cluster's unreachable nodes. Such a machine may hang while its kernel
+    /// still replies for addresses that it has lost.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub silent: Vec<IpAddr>,
-    /// Of a replicated resource: the folder in which its worker and the service keep its state until the
-    /// next boot.
+    /// For a replicated resource, the directory in which its worker and the service keep its state
+    /// until the next boot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub folder: Option<std::path::PathBuf>,
 }
 
-/// Why something did not work, for people: what happened, and the next step where there is one.
+/// An error message for the operator: what happened and, if possible, what to do next.
 #[derive(Clone, PartialEq, Eq, Error, Debug)]
 #[error("{0}")]
 pub struct Trouble(pub String);
 
-/// The status with which a command says that it cannot run on this node at all: that of sysexits for what is unavailable.
+/// The exit status by which a command reports that it cannot run on this node at all
+/// (`EX_UNAVAILABLE` in sysexits).
 pub const CANNOT_RUN_HERE: u8 = 69;
 
-/// Makes its worker look at a resource at once.
+/// A callback that makes the worker check its resource at once.
 pub type Ring = Arc<dyn Fn() + Send + Sync>;
 
-/// How a check ended, or why a resource runs on.
+/// The result of an operation on a resource.
 pub type Outcome = Result<(), Trouble>;
 
-/// One resource of one type. The worker calls `start`, `check` and `stop`; the monitor calls the rest.
+/// One resource of one type. The worker calls `start`, `check` and `stop`; the monitor calls the
+/// rest.
 pub trait Kind: Send {
-    /// Has this node all that it needs? That is asked of every node that may run it, and changes nothing there.
+    /// Checks that this node has everything that the resource needs. Runs on every candidate node,
+    /// and changes nothing.
     fn fits(&mut self) -> Outcome {
         Ok(())
     }
 
-    /// Brings it online, and returns when it is. `say` tells people how far it is.
+    /// Brings the resource online, and blocks until it is. `report` receives progress messages.
     fn start(&mut self, say: &mut dyn FnMut(&str)) -> Outcome;
 
-    /// Is it online? A thorough look may take longer, and asks the service itself.
+    /// Checks that the resource is online. A thorough check queries the service itself and may take
+    /// longer.
     fn check(&mut self, thorough: bool) -> Outcome;
 
-    /// Takes what rings when something has happened to it, and a look cannot wait for its time.
+    /// Registers a callback with which the resource can request an immediate check.
     fn listen(&mut self, _ring: Ring) {}
 
-    /// What people should know about it while it is online.
+    /// Returns a message for the operator about the online resource, if any.
     fn remark(&self) -> Option<String> {
         None
     }
 
-    /// Would its last start, which has failed, fail on this node every time? Then its group moves at once.
+    /// Returns whether the failure of the last start is permanent on this node. If so, the group
+    /// moves at once.
     fn cannot_run_here(&self) -> bool {
         false
     }
 
-    /// Takes it offline in good order.
+    /// Takes the resource offline cleanly.
     fn stop(&mut self, say: &mut dyn FnMut(&str)) -> Outcome;
 
-    /// Hides it from clients within milliseconds, while its group stands still.
+    /// Hides the resource from clients within milliseconds, for as long as its group is frozen.
     fn silence(&mut self) -> Outcome {
         Ok(())
     }
 
-    /// Takes back what [`Self::silence`] did, before its group goes on.
+    /// Undoes [`Self::silence`] before the group resumes.
     fn restore(&mut self) -> Outcome {
         Ok(())
     }
 
-    /// Takes away what is left of it, after every process of its group is dead.
+    /// Removes what is left of the resource after every process of its group has died.
     fn clear(&mut self) -> Outcome {
         Ok(())
     }

@@ -1,10 +1,12 @@
-//! What the starts of resources have done to this host, for whoever cleans up behind them: the same process, another one, or a
-//! later monitor.
+//! Notes: files that record what starting a resource has changed on this host. The same process,
+//! another one or a later monitor uses them to clean up.
 //!
-//! A clean-up touches only what such a start has brought here. What was here before, or what somebody else has brought since, is
-//! left alone, and nobody who uses it is killed. So a start notes that it only looks, until it is about to change something.
+//! A clean-up touches only what a start has added. Anything that existed before, or was added by
+//! something else, is left alone, and its users are not killed. A start therefore records that it
+//! is only inspecting, until it is about to change something.
 //!
-//! The notes stand beside the locks of this host, and a reboot takes them away with what they tell of.
+//! The notes are stored next to the host's locks, so a reboot removes them together with the state
+//! that they describe.
 
 use super::{Outcome, Place, Trouble};
 use crate::host::confined_runtime_dir;
@@ -12,18 +14,19 @@ use std::fs::{File, create_dir_all, read_dir, read_to_string, remove_file, renam
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// How far a start has come.
+/// The progress of a start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Stage {
-    /// It has changed nothing here.
+    /// The start has changed nothing on this host.
     Looks,
-    /// What there is may be its own.
+    /// The start may have added the object.
     Acts,
-    /// The same, and at this moment it must not be here.
+    /// Like `Applied`, but the object must currently be absent.
     Hidden,
 }
 
-/// What stands behind the owner. Earlier versions wrote a note only when something was theirs, without a word.
+/// The keyword for each stage, stored after the owner. Earlier versions wrote no keyword, and wrote
+/// notes only for objects that they had added.
 const WORDS: [(Stage, &str); 4] = [
     (Stage::Acts, "acts"),
     (Stage::Acts, ""),
@@ -31,7 +34,7 @@ const WORDS: [(Stage, &str); 4] = [
     (Stage::Hidden, "hidden"),
 ];
 
-/// The note of one resource about one thing on this host, such as a directory or an address.
+/// One resource's note about one object on this host, such as a directory or an address.
 #[derive(Clone, Debug)]
 pub(super) struct Note {
     path: PathBuf,
@@ -39,12 +42,13 @@ pub(super) struct Note {
 }
 
 impl Note {
-    /// About what only one resource of this host can have. `folder` has the notes of one type.
+    /// Returns the note for an object that only one resource on this host can have. `directory`
+    /// holds the notes of one type.
     pub(super) fn of_one(folder: &str, thing: &str, place: &Place) -> Self {
         Self::named(folder, thing, thing, place)
     }
 
-    /// About what another resource can have noted as well.
+    /// Returns the note for an object for which other resources may have notes too.
     pub(super) fn of_many(folder: &str, thing: &str, place: &Place) -> Self {
         let name = format!("{thing}\n{}", owner(place));
         Self::named(folder, &name, thing, place)
@@ -58,7 +62,7 @@ impl Note {
         }
     }
 
-    /// What the last start has noted that was not cleaned up behind.
+    /// Reads the note of the last start, unless it has been cleaned up.
     fn read(&self) -> Option<Noted> {
         let text = read_to_string(&self.path).ok()?;
         Noted::parse(text.strip_prefix(&self.text).and(Some(&text))?)
@@ -68,22 +72,22 @@ impl Note {
         self.read().map(|noted| noted.stage)
     }
 
-    /// What a start has noted of what it brought.
+    /// Returns the detail that the start recorded.
     pub(super) fn detail(&self) -> String {
         self.read().map(|noted| noted.detail).unwrap_or_default()
     }
 
-    /// Is there something that a start may have brought?
+    /// Returns whether a start may have added the object.
     pub(super) fn has_acted(&self) -> bool {
         matches!(self.stage(), Some(Stage::Acts | Stage::Hidden))
     }
 
-    /// Has the last start ended before it changed anything?
+    /// Returns whether the last start ended before it changed anything.
     pub(super) fn has_only_looked(&self) -> bool {
         self.stage() == Some(Stage::Looks)
     }
 
-    /// A start begins, and changes nothing yet. What an earlier one has left stays noted.
+    /// Records the beginning of a start, keeping any record of an earlier start's changes.
     pub(super) fn begin(&self) -> Outcome {
         if self.has_acted() {
             return Ok(());
@@ -91,7 +95,7 @@ impl Note {
         self.put(Stage::Looks, "")
     }
 
-    /// Whoever reads it meanwhile finds the whole note, or the one before.
+    /// Replaces the note atomically.
     pub(super) fn put(&self, stage: Stage, detail: &str) -> Outcome {
         let word = WORDS.iter().find(|(known, _)| *known == stage);
         let word = word.map_or("", |(_, word)| word);
@@ -104,12 +108,12 @@ impl Note {
     }
 
     pub(super) fn remove(&self) {
-        // What comes there next has a note of its own.
+        // Ignore errors: the next start writes its own note.
         let _was_gone = remove_file(&self.path);
     }
 }
 
-/// What one note says.
+/// The contents of a note.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Noted {
     pub(super) thing: String,
@@ -136,32 +140,32 @@ impl Noted {
     }
 }
 
-/// What the starts of all resources of this type have noted here.
+/// Reads the notes of all resources of one type.
 pub(super) fn all(folder: &str) -> Vec<Noted> {
     let entries = read_dir(folder_of(folder)).into_iter().flatten().flatten();
     let texts = entries.filter_map(|entry| read_to_string(entry.path()).ok());
     texts.filter_map(|text| Noted::parse(&text)).collect()
 }
 
-/// Which of them have brought this thing here.
+/// Returns the note of the resource that added `thing`, if any.
 pub(super) fn who_brought(folder: &str, thing: &str) -> Option<Noted> {
     let mut all = all(folder).into_iter();
     all.find(|noted| noted.thing == thing && noted.stage != Stage::Looks)
 }
 
-/// A file beside the notes that one start after the other locks.
+/// Opens a lock file next to the notes, for serializing starts.
 pub(super) fn lock(folder: &str, name: &str) -> io::Result<File> {
     let folder = folder_of(folder);
     create_dir_all(&folder)?;
     File::create(folder.join(format!("{name}.lock")))
 }
 
-/// As `cluster/node/group/resource`.
+/// Formats a note's owner as `cluster/node/group/resource`.
 pub(super) fn owner(place: &Place) -> String {
     format!("{}/{}", group(place), place.resource)
 }
 
-/// What the owners in one group begin with, before a slash.
+/// Returns the prefix that all owners in a group share, without the trailing slash.
 pub(super) fn group(place: &Place) -> String {
     let Place {
         cluster,
@@ -205,7 +209,7 @@ mod tests {
             Note::of_one("test-notes", &place.group, &other).stage(),
             None
         );
-        // As earlier versions have written it.
+        // The format of earlier versions.
         std::fs::write(&note.path, &note.text).unwrap();
         assert_eq!(note.stage(), Some(Stage::Acts));
         note.remove();

@@ -1,6 +1,8 @@
-//! A type of others: a program that is called with an action, reads JSON and answers in lines of JSON.
+//! A third-party resource type: a program that is called with an action, reads JSON and replies in
+//! JSON lines.
 //!
-//! `docs/own-types.md` has the contract, and `examples/` a type in Python and one in Rust. Nothing of ours has to be linked.
+//! `docs/own-types.md` specifies the contract, and `examples/` has a type in Python and one in
+//! Rust. The program need not link any qctl code.
 
 mod standby;
 
@@ -18,40 +20,43 @@ use std::ffi::OsStr;
 use std::path::Path;
 use std::time::Duration;
 
-/// The version of the contract. A program can look at it; fields may be added to it at any time.
+/// The version of the contract, which is passed to the program. Input fields may be added at any
+/// time.
 const VERSION: u32 = 1;
 
-/// An action may take so long, from its start or its last sign of progress, unless the description says so.
+/// Timeout of an action, from its start or its last progress report, unless the description sets
+/// one.
 const TIME: Duration = Duration::from_secs(60);
 
-/// A program that says nothing within a day is not at work.
+/// Upper limit of timeouts. A program that reports nothing for a day is considered hung.
 const TIME_MAX: Duration = Duration::from_hours(24);
 
 /// The parameter that names the program and its first arguments. All others are the program's.
 const COMMAND: &str = "command";
 
-/// What its status means.
+/// The program's exit statuses.
 mod status {
     pub(super) const DONE: i32 = 0;
     pub(super) const WRONG_PARAMETERS: i32 = 2;
     pub(super) const UNKNOWN_ACTION: i32 = 3;
     pub(super) const NOT_ONLINE: i32 = 7;
-    /// That of sysexits for what is unavailable.
+    /// `EX_UNAVAILABLE` in sysexits.
     pub(super) const CANNOT_RUN_HERE: i32 = 69;
 }
 
-/// A resource that the program in the parameter `command` runs.
+/// Creates a resource that is run by the program in the parameter `command`.
 ///
 /// # Errors
-/// When there is no such parameter, or it names no program by its whole path.
+/// Fails if that parameter is missing, or does not start with an absolute path.
 pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     Ok(Box::new(Program::new(place)?))
 }
 
-/// What the type says of itself whose program, with its first arguments, is this command.
+/// Returns the description of the type that `command` (a program and its first arguments)
+/// implements.
 ///
 /// # Errors
-/// When the program is not here, or does not describe itself.
+/// Fails if the program is not installed here, or returns no description.
 pub fn describe(command: &str) -> Result<Description, Trouble> {
     let parameters = BTreeMap::from([(COMMAND.to_owned(), command.to_owned())]);
     let mut program = Program::new(Place {
@@ -61,10 +66,11 @@ pub fn describe(command: &str) -> Result<Description, Trouble> {
     program.description().cloned()
 }
 
-/// Does the type want these parameters? One that is not on this host may want any.
+/// Validates the parameters against the type's description. Accepts any if the program is not
+/// installed on this host.
 ///
 /// # Errors
-/// In the words of the type, what there is.
+/// Returns an error that quotes the type's description of its parameters.
 pub fn check(place: Place) -> Outcome {
     let mut program = Program::new(place)?;
     if !program.is_here() {
@@ -77,16 +83,17 @@ pub fn check(place: Place) -> Outcome {
 struct Program {
     command: Vec<String>,
     place: Place,
-    /// What its starts have done here.
+    /// Records what starting the resource has changed on this host.
     note: Note,
-    /// What it says of itself, once it was asked.
+    /// The cached description of the type.
     description: Option<Description>,
-    /// By its last start it cannot run on this node.
+    /// Whether the last start showed that the resource cannot run on this node.
     lacks_something: bool,
     handed_on: Option<HandedOn>,
-    /// It is replicated, so it is promoted before its start and demoted after its stop.
+    /// Whether the resource is replicated, and thus promoted before its start and demoted after its
+    /// stop.
     has_standbys: bool,
-    /// Further fields of its input.
+    /// Additional fields of the program's input.
     more: serde_json::Map<String, serde_json::Value>,
 }
 
@@ -120,7 +127,7 @@ impl Program {
     }
 }
 
-/// What the program reads.
+/// The program's input.
 #[derive(Serialize)]
 struct Call<'a> {
     version: u32,
@@ -132,7 +139,7 @@ struct Call<'a> {
     more: &'a serde_json::Map<String, serde_json::Value>,
 }
 
-/// What it may write. Fields that nobody knows are left to later versions.
+/// One line of the program's output. Unknown fields are ignored, for forward compatibility.
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct Line {
@@ -168,7 +175,7 @@ struct DescribedParameter {
     choice: Vec<String>,
 }
 
-/// What came back.
+/// The result of one action.
 struct Answer {
     status: i32,
     outcome: Option<String>,
@@ -177,7 +184,7 @@ struct Answer {
 }
 
 impl Program {
-    /// Calls it for an action.
+    /// Runs the program for `action`.
     fn call(
         &self,
         action: &str,
@@ -207,7 +214,7 @@ impl Program {
             copy: None,
         };
         let heard = Cell::new(Heard::Words);
-        // Who reads its lines speaks, and who waits for it.
+        // Both the line parser and the observer report progress.
         let say = RefCell::new(say);
         let mut take = |line: &[u8]| {
             let line = parse(line)?;
@@ -241,7 +248,8 @@ impl Program {
         Ok(answer)
     }
 
-    /// What it says of itself. One that does not know this action takes any parameter.
+    /// Returns the type's description. A program that does not implement `describe` accepts any
+    /// parameter.
     fn description(&mut self) -> Result<&Description, Trouble> {
         let description = match self.description.take() {
             Some(known) => known,
@@ -278,13 +286,13 @@ impl Program {
     }
 
     fn act(&mut self, action: &str, thorough: bool, say: &mut dyn FnMut(&str)) -> Outcome {
-        // It tells how long this may take.
+        // Load the description, which has the action's timeout.
         self.description()?;
         let answer = self.call(action, thorough, say)?;
         self.done(action, answer).map(drop)
     }
 
-    /// An error, unless the program has done what it was asked for.
+    /// Returns an error unless the action succeeded.
     fn done(&self, action: &str, answer: Answer) -> Result<Answer, Trouble> {
         let meaning = match answer.status {
             status::DONE => return Ok(answer),
@@ -304,7 +312,7 @@ impl Program {
     }
 }
 
-/// An empty line says nothing; everything else is JSON.
+/// Parses an output line, which must be blank or JSON.
 fn parse(line: &[u8]) -> Result<Line, Trouble> {
     if line.trim_ascii().is_empty() {
         return Ok(Line::default());
@@ -344,7 +352,7 @@ impl From<Described> for Description {
 }
 
 impl Kind for Program {
-    /// Has this node what the type needs, and the type the parameters that it wants?
+    /// Checks that this node has the type's prerequisites, and that the parameters are valid.
     fn fits(&mut self) -> Outcome {
         let given = self.place.parameters.clone();
         let program = self.command.join(" ");
@@ -392,9 +400,9 @@ impl Kind for Program {
         Ok(())
     }
 
-    /// A program that leaves nothing but processes need not know this action.
+    /// Runs `clear`, which is optional for a program that leaves only processes behind.
     fn clear(&mut self) -> Outcome {
-        // One that is not here has started nothing here.
+        // A program that is not installed cannot have started anything.
         if self.is_here() && !self.note.has_only_looked() {
             let answer = self.call("clear", false, &mut |_progress| {})?;
             if answer.status != status::UNKNOWN_ACTION {

@@ -1,34 +1,34 @@
-//! The types by their names: what each is, what it wants to know, and what makes one.
+//! The table of resource types, with their descriptions, parameters and constructors.
 
 use super::standby::{gate::Gated, is_replicated};
 use super::{Kind, Outcome, Place, Trouble, address, filesystem, ocf, probe, program, unit};
 use std::collections::BTreeMap;
 
-/// A type of resources.
+/// A resource type.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct About {
-    /// Its name. An agent's has the name of the agent behind it.
+    /// The type's name. For OCF resources, the agent's name is appended to it.
     pub name: &'static str,
-    /// What it is, for people.
+    /// A human-readable description.
     pub what: &'static str,
-    /// What it wants to know.
+    /// The type's parameters.
     pub parameters: &'static [Detail],
-    /// A command has none: its monitor starts it as it is.
+    /// The constructor, or `None` for a command, which the monitor starts directly.
     new: Option<New>,
 }
 
 type New = fn(Place) -> Result<Box<dyn Kind>, Trouble>;
 
-/// One thing that a type wants to know.
+/// One parameter of a type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Detail {
-    /// Its name.
+    /// The parameter's name.
     pub name: &'static str,
-    /// What it means, for people.
+    /// A human-readable description.
     pub what: &'static str,
-    /// It has to be said.
+    /// Whether the parameter is required.
     pub is_needed: bool,
 }
 
@@ -266,18 +266,18 @@ const KINDS: &[About] = &[
     },
 ];
 
-/// When a resource comes back, among those of a group that stood still.
+/// The order in which the resources of a frozen group are restored.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Turn {
-    /// First what another node may have taken meanwhile.
+    /// First the disks, which another node may have taken in the meantime.
     Disks,
-    /// Then what clients reach.
+    /// Then the resources that clients connect to.
     Clients,
-    /// Last what runs code of its own as soon as it is back.
+    /// Last the resources that run their own code as soon as they are restored.
     Code,
 }
 
-/// The turn of a resource of this type.
+/// Returns the stage in which resources of this type are restored.
 pub(crate) fn turn(kind: &str) -> Turn {
     match kind {
         "filesystem" => Turn::Disks,
@@ -286,16 +286,16 @@ pub(crate) fn turn(kind: &str) -> Turn {
     }
 }
 
-/// All types.
+/// Returns all resource types.
 #[must_use]
 pub fn kinds() -> &'static [About] {
     KINDS
 }
 
-/// The type with this name.
+/// Looks up a type by name.
 ///
 /// # Errors
-/// When this version has none.
+/// Fails if this version does not know the type.
 pub fn about(kind: &str) -> Result<&'static About, Trouble> {
     let family = kind.split(':').next().unwrap_or_default();
     let found = KINDS.iter().find(|about| about.name == family);
@@ -308,10 +308,10 @@ pub fn about(kind: &str) -> Result<&'static About, Trouble> {
     })
 }
 
-/// A resource of its type, which is not started yet.
+/// Creates a resource without starting it.
 ///
 /// # Errors
-/// When there is no such type, or it cannot be what its parameters say.
+/// Fails if the type is unknown or the parameters are invalid.
 pub fn open(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     let about = about(&place.kind)?;
     let new = about.new.ok_or_else(|| {
@@ -324,10 +324,10 @@ pub fn open(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     new(place)
 }
 
-/// Can a resource of this type have these parameters?
+/// Validates the parameters for a resource of this type.
 ///
 /// # Errors
-/// What is wrong with them.
+/// Returns what is wrong with the parameters.
 pub fn check(kind: &str, parameters: &BTreeMap<String, String>) -> Outcome {
     if about(kind)?.name == COMMAND {
         notifies(parameters)?;
@@ -345,10 +345,10 @@ pub fn check(kind: &str, parameters: &BTreeMap<String, String>) -> Outcome {
     Ok(())
 }
 
-/// A command, taken apart as a shell would, without one.
+/// Splits the parameter `command` into words by shell rules, without running a shell.
 ///
 /// # Errors
-/// When there is none.
+/// Fails if the command is missing, empty or malformed.
 pub fn argv(parameters: &BTreeMap<String, String>) -> Result<Vec<String>, Trouble> {
     let command = parameters.get("command");
     let command = command.ok_or_else(|| Trouble("it has no parameter \"command\"".into()))?;
@@ -359,10 +359,10 @@ pub fn argv(parameters: &BTreeMap<String, String>) -> Result<Vec<String>, Troubl
     })
 }
 
-/// Does a command say itself when it is online?
+/// Returns whether a command reports its own readiness.
 ///
 /// # Errors
-/// When that is neither yes nor no.
+/// Fails if `notify` is neither `yes` nor `no`.
 pub fn notifies(parameters: &BTreeMap<String, String>) -> Result<bool, Trouble> {
     match parameters.get("notify").map(String::as_str) {
         None | Some("no") => Ok(false),

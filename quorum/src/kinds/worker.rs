@@ -1,13 +1,15 @@
-//! The worker of a resource: a process in its group, which starts it, looks at it again and again, and stops it.
+//! A resource's worker: a process in the group that starts the resource, checks it periodically,
+//! and stops it.
 //!
 //! ```text
 //!   monitor ──► keeper ──► worker ──► what the resource needs
 //!      ▲                     │
-//!      └── READY, STATUS ────┘   in the words of sd_notify
+//!      └── READY, STATUS ────┘   in the sd_notify format
 //! ```
 //!
-//! It learns from its environment what to do. At TERM it stops the resource; when a look at it fails it says why, and ends.
-//! Then the monitor takes away what is left, in another process with the same charge.
+//! The worker reads its task from the environment. On SIGTERM it stops the resource; when a check
+//! fails it reports the reason and exits. The monitor then cleans up, in another process with the
+//! same task.
 
 use super::{CANNOT_RUN_HERE, Outcome, Place, Ring, Trouble, open};
 use crate::keeper::hear_term;
@@ -22,44 +24,44 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// The hidden name under which a program runs as a worker: its first argument.
+/// The hidden first argument that makes a program run as a worker.
 pub const ROLE: &str = "keep-resource";
 
-/// The variable with the charge, as JSON.
+/// The environment variable that holds the `Charge` as JSON.
 pub(crate) const CHARGE: &str = "QCTL_CHARGE";
 
-/// The variable with the path of the monitor's ear. It is not that of sd_notify: a daemon that the resource starts must not
-/// speak for it.
+/// The environment variable with the path of the monitor's notify socket. It differs from that of
+/// sd_notify, so that a daemon started by the resource cannot report on its behalf.
 pub(crate) const EAR: &str = "QCTL_EAR";
 
-/// What stands before the reason of a failure, beside the words that sd_notify knows.
+/// The prefix of a failure reason, an extension of the sd_notify format.
 pub(crate) const WHY: &str = "X_QCTL_WHY=";
 
-/// The longest text about a resource.
+/// Maximum length of a status text, in characters.
 pub(crate) const TEXT_MAX: usize = 400;
 
 /// Becomes readable when this process gets TERM.
 static TERM: OnceLock<UnixStream> = OnceLock::new();
 
-/// What a worker is to do.
+/// A worker's task.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Charge {
     pub(crate) place: Place,
-    /// From one quick look to the next.
+    /// Interval between quick checks, in milliseconds.
     pub(crate) quick_ms: u64,
-    /// From one thorough look to the next.
+    /// Interval between thorough checks, in milliseconds.
     pub(crate) thorough_ms: u64,
-    /// Whatever it does may take so long without a sign of progress.
+    /// How long an operation may take without progress, in milliseconds.
     pub(crate) patience_ms: u64,
-    /// While this file is there, people hold the group, and nothing is looked at.
+    /// A file that exists while the operator holds the group, which suspends the checks.
     pub(crate) held: Option<PathBuf>,
 }
 
-/// Does what the environment says, on the main thread of a process that does nothing else. With `clear` it takes away what a
-/// dead worker has left.
+/// Runs the task in the environment. Call this on the main thread of a dedicated process. With
+/// `clear`, cleans up after a dead worker.
 ///
 /// # Errors
-/// What went wrong. The monitor knows it already.
+/// Returns the failure, which has already been reported to the monitor.
 pub fn work(clear: bool) -> Outcome {
     let ear = std::env::var_os(EAR).map(PathBuf::from);
     let mouth = Mouth { ear };
@@ -84,8 +86,8 @@ pub fn work(clear: bool) -> Outcome {
     done
 }
 
-/// Whether this worker has been asked to stop. A start that waits for a long time should give up
-/// then.
+/// Returns whether this worker has been asked to stop, in which case a waiting start should give
+/// up.
 pub(super) fn is_asked_to_stop() -> bool {
     TERM.get().is_some_and(|term| {
         let mut polled = [PollFd::new(term.as_fd(), PollFlags::POLLIN)];
@@ -116,7 +118,7 @@ impl Worker {
             }
             return Err(why);
         }
-        // What it has said of how far it is counts no more.
+        // Replace the last progress message, which is now obsolete.
         let mut remark = kind.remark();
         let text = remark.as_deref().unwrap_or_default();
         self.mouth.tell("STATUS=", text);
@@ -144,9 +146,9 @@ impl Worker {
         self.busy(|say| kind.stop(say))
     }
 
-    /// Does something that may hang.
+    /// Runs an operation that may hang, under the watchdog.
     fn busy(&self, act: impl FnOnce(&mut dyn FnMut(&str)) -> Outcome) -> Outcome {
-        // Its other end ends with this process.
+        // The receiver lives as long as this process.
         let sign = |sign| drop(self.signs.send(sign));
         sign(Sign::Busy);
         let outcome = act(&mut |text| {
@@ -158,11 +160,11 @@ impl Worker {
     }
 }
 
-/// What calls a worker from its sleep.
+/// The sockets that wake a sleeping worker.
 struct Calls {
-    /// It is to end.
+    /// Readable when the worker must stop.
     term: UnixStream,
-    /// Something has happened to the resource.
+    /// Readable when the resource requests an immediate check.
     bell: UnixStream,
     rope: UnixStream,
 }
@@ -181,19 +183,19 @@ impl Calls {
     fn ring(&self) -> io::Result<Ring> {
         let rope = self.rope.try_clone()?;
         Ok(Arc::new(move || {
-            // A full bell rings already.
+            // If the socket is full, a wake-up is already pending.
             let _full = (&rope).write(&[0]);
         }))
     }
 
-    /// Waits until then, until it rings, or for the end; has that come?
+    /// Waits until `until`, a check request or SIGTERM. Returns whether the worker must stop.
     fn end_by(&mut self, until: Instant) -> bool {
         loop {
             let left = until.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return false;
             }
-            // Rounded up: a wait of nothing would turn in circles.
+            // Round up, because a zero timeout would spin.
             let left = PollTimeout::try_from(left + Duration::from_millis(1));
             let mut polled = [&self.term, &self.bell].map(|call| {
                 let events = PollFlags::POLLIN;
@@ -213,14 +215,14 @@ impl Calls {
     }
 }
 
-/// What the worker's guard hears.
+/// A message to the watchdog thread.
 enum Sign {
-    /// It does something, or has made progress.
+    /// The worker has begun an operation, or has made progress.
     Busy,
     Idle,
 }
 
-/// Ends this process when it hangs.
+/// Terminates this process if an operation hangs.
 fn watch(signs: &Receiver<Sign>, patience: Duration, mouth: &Mouth) {
     let mut is_busy = false;
     loop {
@@ -242,7 +244,7 @@ fn watch(signs: &Receiver<Sign>, patience: Duration, mouth: &Mouth) {
     }
 }
 
-/// The way to the monitor's ear.
+/// Sends messages to the monitor's notify socket.
 #[derive(Clone, Debug)]
 struct Mouth {
     ear: Option<PathBuf>,
@@ -254,11 +256,11 @@ impl Mouth {
         let text: String = text.chars().map(plain).take(TEXT_MAX).collect();
         let told = self.ear.as_ref().map(|ear| {
             let socket = UnixDatagram::unbound()?;
-            // A monitor that hangs must not hang this one.
+            // A hung monitor must not block the worker.
             socket.set_nonblocking(true)?;
             socket.send_to(format!("{word}{text}").as_bytes(), ear)
         });
-        // Without a monitor the keeper ends this process.
+        // If the monitor is gone, the keeper terminates this process.
         let _unheard = told;
     }
 }

@@ -56,8 +56,8 @@ impl Failure {
     }
 }
 
-/// `qlog` takes `InvalidData` for damage. It retries none of these kinds: [`super::Lun`] has done so
-/// where that is safe.
+/// `qlog` treats `InvalidData` as damage. It retries none of these error kinds, because
+/// [`super::Lun`] has already retried where that is safe.
 impl From<Failure> for io::Error {
     fn from(failure: Failure) -> Self {
         let kind = match failure.cause {

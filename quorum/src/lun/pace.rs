@@ -1,8 +1,8 @@
-//! How many bytes one command moves. Pure.
+//! Chooses the transfer size of each command. Performs no I/O.
 //!
-//! A long transfer over a narrow link misses its own time limit, and delays the commands of
-//! arbitration that queue behind it. So the size follows the time that transfers take beyond the
-//! fastest one. Distance alone does not reduce it.
+//! A long transfer over a slow link exceeds its own timeout, and delays the arbitration commands
+//! queued behind it. The size therefore adapts to how much longer a transfer takes than the fastest
+//! one. Latency alone does not reduce it.
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ const BYTES_MIN: usize = 16 << 10;
 /// A size that has timed out is tried again only after this many commands.
 const CALM_COMMANDS: u32 = 256;
 
-/// The size for one direction of one unit. All sizes are powers of two.
+/// The transfer size for one direction of one unit. All sizes are powers of two.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
     bytes: usize,
     bytes_min: usize,
     bytes_max: usize,
-    /// The time limit of a command of arbitration.
+    /// The timeout of an arbitration command.
     bound: Duration,
     fastest: Duration,
     /// The size that has timed out last, and for how many more commands it is avoided.
@@ -46,7 +46,7 @@ impl Pace {
         self.bound = bound;
     }
 
-    /// A command has moved this many bytes.
+    /// Records that a command transferred `moved` bytes in `time`.
     pub(super) fn took(&mut self, moved: usize, time: Duration) {
         self.fastest = self.fastest.min(time);
         let excess = time - self.fastest;
@@ -59,7 +59,7 @@ impl Pace {
         }
     }
 
-    /// A command of this size got no answer in time. Returns whether the next one is smaller.
+    /// Records that a command of `asked` bytes timed out. Returns whether the next one is smaller.
     pub(super) fn timed_out(&mut self, asked: usize) -> bool {
         let is_smaller = self.shrink(asked, 4);
         if is_smaller {
@@ -96,7 +96,7 @@ mod tests {
 
     const BOUND: Duration = Duration::from_millis(155);
 
-    /// The size in KiB after many commands over a link with this round trip and rate.
+    /// Returns the size in KiB after many commands over a link with this round trip and rate.
     fn settles_at(round_trip_ms: u64, megabits: u64) -> usize {
         let mut pace = Pace::new(4 << 20, 4 << 20, 512, BOUND);
         let time = |bytes: usize| {

@@ -1,4 +1,4 @@
-//! Logs on a unit whose reads fail.
+//! Tests of logs on a unit whose reads fail.
 
 use super::Lun;
 use qlog::{Claim, Cluster, Fencing, Format, Lsn, Note, Owner};
@@ -15,7 +15,7 @@ use std::time::Duration;
 const BOUND: Duration = Duration::from_secs(30);
 const REGION: u64 = 4 << 20;
 
-/// Gets the bytes that a read asks for, and may answer in place of the unit.
+/// Receives the byte range of a read, and may return a failure in place of the unit.
 type Fault = fn(Range<u64>) -> Option<Result<Sense, DeviceError>>;
 
 struct Faulty(Box<dyn Device>, Arc<AtomicBool>, Fault);

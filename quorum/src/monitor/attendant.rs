@@ -1,5 +1,5 @@
-//! Does for one resource what its type knows how to do: silence and restore it at once, on a thread of its own; clear it in a
-//! process of its own, since that may start programs, and may hang.
+//! Runs the hooks of one resource. `silence` and `restore` run at once on a dedicated thread.
+//! `clear` runs in a separate process, because it may start programs or hang.
 
 use super::care::Wish;
 use crate::host::realtime::make_thread_preferred;
@@ -12,18 +12,18 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-/// To clear a resource may take so long. Each type has a bound of its own, and an agent may want many minutes to stop: another one beside
-/// it would be in its way.
+/// Timeout for clearing a resource, effectively unlimited. Each type has its own timeout, and an
+/// agent may need many minutes to stop, during which a second attempt would interfere.
 const PATIENCE_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// Hears what was done, or why it does not work.
+/// Receives the outcome of a hook.
 pub(super) type Tell = Arc<dyn Fn(Wish, Outcome) + Send + Sync>;
 
 pub(super) struct Attendant {
     place: Place,
-    /// Where a process says what hinders it.
+    /// The notify socket on which the clearing process reports errors.
     ear: Option<PathBuf>,
-    /// To the thread that silences and restores.
+    /// Requests for the thread that silences and restores.
     wishes: Sender<Wish>,
     tell: Tell,
 }
@@ -43,10 +43,10 @@ impl Attendant {
         })
     }
 
-    /// Does it, and returns at once.
+    /// Starts a hook without waiting for it.
     pub(super) fn begin(&self, wish: Wish) {
         if wish != Wish::Clear {
-            // It lives as long as this value.
+            // The receiving thread lives as long as this value.
             let _heard = self.wishes.send(wish);
             return;
         }
@@ -61,7 +61,7 @@ impl Attendant {
 }
 
 fn attend(place: Place, wishes: &Receiver<Wish>, tell: &Tell) {
-    // Best effort: the next node waits no longer for a busy host.
+    // Raise the priority (best effort), because the next node does not wait longer for a busy host.
     let _as_it_is = make_thread_preferred();
     let mut kind = open(place);
     while let Ok(wish) = wishes.recv() {
@@ -95,7 +95,7 @@ fn clear(place: Place, ear: Option<PathBuf>) -> Outcome {
     let ended = Own::start(&mut process).and_then(|mut process| process.wait());
     match ended {
         Ok(status) if status.success() => Ok(()),
-        // It has told its monitor already.
+        // The process has already reported the reason to the monitor.
         Ok(_) => Err(Trouble(String::new())),
         Err(why) => Err(Trouble(why.to_string())),
     }

@@ -1,39 +1,40 @@
-//! What a monitor has to do for a resource that is more than its processes, such as an address, and when.
+//! Schedules the hooks of a resource that is more than its processes, such as an address.
 //!
-//! One thing is asked for at a time. What does not work is tried again, until something else is wanted.
+//! One hook runs at a time. A failed `Silence` or `Clear` is retried until another hook is
+//! requested.
 
 use quorum_core::Instant;
 use std::time::Duration;
 
-/// From one attempt to the next, ever longer.
+/// The initial and maximum delay of the retry backoff.
 const AGAIN: Duration = Duration::from_millis(10);
 const AGAIN_MAX: Duration = Duration::from_secs(5);
 
-/// What can be done for a resource.
+/// An action that the monitor performs for a resource.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Wish {
-    /// Hide it from clients, since its group stands still.
+    /// Hide the resource from clients, because its group is frozen.
     Silence,
-    /// Let them reach it again, since its group goes on.
+    /// Make the resource reachable again, because its group resumes.
     Restore,
-    /// Take away what is left of it, since its processes are dead.
+    /// Remove the resource's leftovers, because its processes are dead.
     Clear,
 }
 
-/// How far that is.
+/// The pending and running hooks of one resource.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Care {
-    /// What is wanted, and from when on.
+    /// The pending hook and its earliest start time.
     wish: Option<(Wish, Instant)>,
-    /// What is being done.
+    /// The hook that is running.
     doing: Option<Wish>,
-    /// No client reaches it.
+    /// Whether the resource is hidden from clients.
     pub(super) is_hidden: bool,
     again: Duration,
 }
 
 impl Care {
-    /// Clients may reach it, and nothing is to be done.
+    /// Creates the state of a reachable resource with no pending hook.
     pub(super) const fn new() -> Self {
         Self {
             wish: None,
@@ -43,50 +44,50 @@ impl Care {
         }
     }
 
-    /// From now on this is wanted, and nothing else.
+    /// Requests a hook, replacing any pending one.
     pub(super) fn want(&mut self, at: Instant, wish: Wish) {
         (self.wish, self.again) = (Some((wish, at)), AGAIN);
         if wish == Wish::Clear {
-            // That needs nobody who still hangs with another wish.
+            // Clearing must not wait for another hook that hangs.
             self.doing = None;
         }
     }
 
-    /// When something is to be done.
+    /// Returns when the pending hook is due, unless one is running.
     pub(super) fn due(&self) -> Option<Instant> {
         let wish = self.wish.filter(|_| self.doing.is_none());
         wish.map(|(_, from)| from)
     }
 
-    /// What is to be done now, if that has not begun.
+    /// Returns the hook that should start now, if any.
     pub(super) fn next(&self, at: Instant) -> Option<Wish> {
         self.due().filter(|due| at >= *due)?;
         self.wish.map(|(wish, _)| wish)
     }
 
-    /// Do clients reach it, with nothing left to be done?
+    /// Returns whether the resource is reachable and no hook is pending or running.
     pub(super) const fn is_back(&self) -> bool {
         !self.is_hidden && self.wish.is_none() && self.doing.is_none()
     }
 
-    /// It stays hidden, unless it is on its way back already.
+    /// Cancels a pending `Restore`. One that is already running continues.
     pub(super) fn stay_hidden(&mut self) {
         self.wish = self.wish.filter(|(wish, _)| *wish != Wish::Restore);
     }
 
-    /// The next thing is postponed for a moment.
+    /// Postpones the pending hook.
     pub(super) fn wait(&mut self, until: Instant) {
         if let Some((_, from)) = &mut self.wish {
             *from = until;
         }
     }
 
-    /// The next thing is being done.
+    /// Marks the pending hook as running.
     pub(super) fn begin(&mut self) {
         self.doing = self.wish.take().map(|(wish, _)| wish);
     }
 
-    /// That was done, or does not work. Was it asked for?
+    /// Records a hook's result. Returns `false` if the result is stale.
     pub(super) fn hear(&mut self, at: Instant, wish: Wish, works: bool) -> bool {
         if self.doing != Some(wish) {
             return false;

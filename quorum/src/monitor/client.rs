@@ -1,4 +1,4 @@
-//! A service's end of the socket to its monitor.
+//! The service's client for its monitor.
 
 use super::ROLE;
 use super::program::Program;
@@ -22,77 +22,78 @@ use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// A monitor that is stopped must not hold up the one who speaks to it.
+/// Write timeout, so that a stopped monitor cannot block the sender.
 const SEND_MAX: Duration = Duration::from_millis(10);
 
-/// A monitor answers within milliseconds; one that does not in this time is stopped, or gone.
+/// Time after which the monitor is considered stopped or gone. It normally replies within
+/// milliseconds.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
-/// One that has left so many knocks without an answer is not waited for.
+/// Number of unanswered pings after which requests no longer wait for a reply.
 const SILENT_AFTER: u32 = 2;
 
-/// One that takes a connection greets at once. One that does not in this time hangs.
+/// Time after which a monitor that has not greeted a new connection is considered hung.
 const GREETING_MAX: Duration = Duration::from_secs(5);
 
-/// A monitor that was launched listens within this time.
+/// Time within which a newly launched monitor must listen.
 const LAUNCH_MAX: Duration = Duration::from_secs(5);
 
-/// From one attempt to reach it to the next.
+/// Interval between connection attempts.
 const CONNECT_AGAIN: Duration = Duration::from_millis(5);
 
-/// The longest line of a monitor: the list of all groups.
+/// Maximum length of a line from the monitor, in bytes. The longest is the list of all groups.
 const ANSWER_LINE_MAX: u64 = 64 * 1024 * 1024;
 
-/// What a monitor says by itself.
+/// An unsolicited update from a monitor.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum News {
-    /// A group is in another state than before.
+    /// A group's state has changed.
     Changed(Status),
-    /// The monitor is gone, or not heard any more. Its keepers silence and kill what it kept.
+    /// The monitor has exited, or the connection is lost. Its keepers freeze and kill its groups.
     Gone,
 }
 
-/// Why a monitor did not do what it was asked.
+/// Why a request to a monitor failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
-    /// It refuses.
+    /// The monitor refused the request.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// It cannot be reached, or it is gone.
+    /// The monitor is unreachable or gone.
     #[error("the monitor cannot be reached: {0}")]
     Unreachable(#[source] io::Error),
-    /// Nothing was heard in time: it may have been done.
+    /// No reply arrived in time. The request may still have been carried out.
     #[error("the monitor does not answer")]
     Silent,
-    /// It took the connection, and said nothing. It was killed.
+    /// The monitor accepted the connection but sent no greeting, and was killed.
     #[error("the monitor did not answer for {GREETING_MAX:?}, and was killed")]
     Hung,
 }
 
-/// A connection to a monitor. Cheap calls: none waits for a process.
+/// A connection to a monitor. Calls are cheap, because none waits for a group's processes.
 #[derive(Debug)]
 pub struct Client {
     stream: Mutex<UnixStream>,
     waiting: Arc<Waiting>,
     next_id: AtomicU64,
     has_freezer: bool,
-    /// The knocks since it was heard last.
+    /// The number of pings since the monitor's last message.
     unanswered: Arc<AtomicU32>,
-    /// None where the system does not tell.
+    /// The monitor's PID, or `None` if the system does not report it.
     monitor: Option<Pid>,
-    /// Where all groups are prolonged. An older monitor has none.
+    /// The shared deadline of all groups, or `None` with an older monitor.
     deadline: Option<Deadline>,
 }
 
 type Waiting = Mutex<BTreeMap<u64, SyncSender<Message>>>;
 
 impl Client {
-    /// Connects to the monitor at this socket. `tell` hears its news, on a thread of its own.
+    /// Connects to the monitor at `socket`. `notify` receives its updates on a dedicated thread.
     ///
     /// # Errors
-    /// [`ClientError::Unreachable`] when there is none, or one that speaks another language.
+    /// Returns [`ClientError::Unreachable`] if there is no monitor, or it uses another protocol.
     pub fn connect(
         socket: &Path,
         tell: impl FnMut(News) + Send + 'static,
@@ -101,12 +102,14 @@ impl Client {
         Self::greet(stream, ANSWER_MAX, tell).map_err(ClientError::Unreachable)
     }
 
-    /// Connects to the monitor at this socket, or starts one there: a process of its own session, which outlives this one.
-    /// `program` calls [`Monitor`](super::Monitor) in that role: `/proc/self/exe`, if it is this very program.
+    /// Connects to the monitor at `socket`, or starts one in its own session, so that it outlives
+    /// this process. `program` must run [`Monitor`](super::Monitor) in that role; pass
+    /// `/proc/self/exe` for the current program.
     ///
     /// # Errors
-    /// [`ClientError::Unreachable`] when it cannot be started, or does not listen in time. [`ClientError::Hung`] when there was one
-    /// that hangs: the next call starts another.
+    /// Returns [`ClientError::Unreachable`] if the monitor cannot be started or does not listen in
+    /// time, and [`ClientError::Hung`] if the existing one hangs, in which case the next call
+    /// starts another.
     pub fn launch(
         program: &Path,
         socket: &Path,
@@ -155,7 +158,8 @@ impl Client {
             return Err(io::Error::other("it speaks another version"));
         };
         stream.set_read_timeout(None)?;
-        // Under another view of processes than the monitor's it is not found, and the monitor is told.
+        // From another PID namespace the shared deadline cannot be found, and extensions are sent
+        // as messages instead.
         let monitor = peer(&stream);
         let deadline = monitor.zip(deadline);
         let deadline = deadline.and_then(|(pid, number)| Deadline::of(pid.as_raw(), number).ok());
@@ -174,37 +178,39 @@ impl Client {
         })
     }
 
-    /// Asks for a sign of life, and waits for none. So many times it was asked in vain before.
+    /// Pings the monitor without waiting. Returns the number of earlier pings that are unanswered.
     pub fn knock(&self) -> u32 {
         let id = Some(self.next_id.fetch_add(1, Ordering::Relaxed));
         let order = MonitorOrder::Knock;
-        // Whoever is gone says so itself.
+        // The listener thread reports a lost connection.
         let _gone = self.send(&Request { id, order });
         self.unanswered.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Kills the monitor. Its keepers end what it kept; [`News::Gone`] follows.
+    /// Kills the monitor. Its keepers terminate its groups, and [`News::Gone`] follows.
     pub fn end_monitor(&self) {
-        // As long as this connection is open, the number is no other's.
+        // The PID cannot have been reused while this connection is open.
         self.monitor.into_iter().for_each(end);
     }
 
-    /// What the monitor runs: after an upgrade it is the program before. None where the system does not tell.
+    /// Returns the monitor's executable, which is the old one after an upgrade, or `None` if the
+    /// system does not report it.
     #[must_use]
     pub fn program(&self) -> Option<Program> {
         self.monitor.and_then(Program::of)
     }
 
-    /// Does the kernel freeze its groups? Else signals do, one process after the other, and that takes longer.
+    /// Returns whether the monitor uses the cgroup freezer. Otherwise it signals each process,
+    /// which is slower.
     #[must_use]
     pub const fn has_freezer(&self) -> bool {
         self.has_freezer
     }
 
-    /// Starts a command as a group of processes. What becomes of it is news.
+    /// Starts a command as a group of processes. Its state changes arrive as updates.
     ///
     /// # Errors
-    /// [`Refusal::IsThere`] while anything of an earlier group of that name lives.
+    /// Returns [`Refusal::IsThere`] while any process of an earlier group with that name is alive.
     pub fn start(&self, start: &Start) -> Result<(), ClientError> {
         start.check()?;
         let order = if start.is_more() {
@@ -215,7 +221,8 @@ impl Client {
         self.ask(order).map(drop)
     }
 
-    /// The group may run until then. It stays frozen if it is. Not answered: the group's next state tells.
+    /// Extends the group's deadline to `until`. A frozen group stays frozen. There is no reply; the
+    /// group's next state shows the effect.
     ///
     /// # Errors
     /// [`ClientError::Unreachable`].
@@ -223,7 +230,7 @@ impl Client {
         self.send_prolongation(Some(group.to_owned()), until)
     }
 
-    /// The same for all groups at once.
+    /// Extends the deadline of all groups at once.
     ///
     /// # Errors
     /// [`ClientError::Unreachable`].
@@ -240,7 +247,8 @@ impl Client {
         self.send(&Request { id: None, order })
     }
 
-    /// Everything of the group stands still from now on; done when the news says [`Frozen`](super::State::Frozen).
+    /// Freezes the group. The freeze is complete when an update reports
+    /// [`Frozen`](super::State::Frozen).
     ///
     /// # Errors
     /// [`Refusal::NotThere`].
@@ -249,23 +257,24 @@ impl Client {
         self.ask(MonitorOrder::Freeze { group }).map(drop)
     }
 
-    /// Orders a freeze without waiting for the monitor's answer.
+    /// Orders a freeze without waiting for the monitor's reply.
     pub(crate) fn send_freeze(&self, group: &str) -> Result<(), ClientError> {
         let group = group.to_owned();
         let order = MonitorOrder::Freeze { group };
         self.send(&Request { id: None, order })
     }
 
-    /// A frozen group goes on, until then.
+    /// Resumes a frozen group, with `until` as its deadline.
     ///
     /// # Errors
-    /// [`Refusal::NotThere`], also when it is being killed; [`Refusal::Late`].
+    /// [`Refusal::NotThere`], also if the group is being killed; [`Refusal::Late`].
     pub fn thaw(&self, group: &str, until: Instant) -> Result<(), ClientError> {
         let (group, until_ns) = (group.to_owned(), nanoseconds(until));
         self.ask(MonitorOrder::Thaw { group, until_ns }).map(drop)
     }
 
-    /// TERM, and after the grace, or at the group's deadline, it is frozen and killed. A frozen group is killed at once.
+    /// Sends SIGTERM to the group, and freezes and kills it after the grace period or at its
+    /// deadline. A frozen group is killed at once.
     ///
     /// # Errors
     /// [`Refusal::NotThere`].
@@ -275,7 +284,7 @@ impl Client {
         self.ask(MonitorOrder::Stop { group, grace_ns }).map(drop)
     }
 
-    /// The group is frozen and killed.
+    /// Freezes the group and then kills it.
     ///
     /// # Errors
     /// [`Refusal::NotThere`].
@@ -284,7 +293,7 @@ impl Client {
         self.ask(MonitorOrder::Kill { group }).map(drop)
     }
 
-    /// All groups, those that have ended included, and what an earlier monitor has left.
+    /// Lists all groups, including those that have exited and those left by an earlier monitor.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -295,19 +304,20 @@ impl Client {
         Ok(groups)
     }
 
-    /// The monitor ends, if it keeps nothing. One to which nobody speaks does so by itself.
+    /// Makes an idle monitor exit. An idle monitor without clients exits automatically.
     ///
     /// # Errors
-    /// [`Refusal::IsThere`] while any group is there.
+    /// Returns [`Refusal::IsThere`] while any group is alive.
     pub fn end(&self) -> Result<(), ClientError> {
         self.ask(MonitorOrder::End).map(drop)
     }
 
-    /// Everything that the monitor keeps stops, what runs programs first, and then the monitor ends: [`News::Gone`]. What has not ended
-    /// within the grace is killed. What starts meanwhile is refused.
+    /// Stops all groups, beginning with those that run programs, and then the monitor exits
+    /// ([`News::Gone`]). Groups that outlast the grace period are killed, and new starts are
+    /// refused.
     ///
     /// # Errors
-    /// [`Refusal::Malformed`] when it is an older one, which knows no such order.
+    /// Returns [`Refusal::Malformed`] from an older monitor that does not know this order.
     pub fn end_all(&self, grace: Duration) -> Result<(), ClientError> {
         let grace_ns = nanoseconds(Instant::since_zero(grace));
         self.ask(MonitorOrder::EndAll { grace_ns }).map(drop)
@@ -321,7 +331,8 @@ impl Client {
             id: Some(id),
             order,
         });
-        // One that hangs keeps nobody who has more to do. If it ever goes on, it finds what it was told.
+        // Do not block the caller on a hung monitor. If it ever resumes, it still finds the
+        // request.
         let is_silent = self.unanswered.load(Ordering::Relaxed) >= SILENT_AFTER;
         let within = if is_silent {
             Duration::ZERO
@@ -350,7 +361,7 @@ impl Client {
         }
         let mut stream = lock(&self.stream);
         stream.write_all(&line).map_err(|error| {
-            // Half a line may be there: nothing that follows would be understood.
+            // A partial line may have been written, which would corrupt all later requests.
             let _gone = stream.shutdown(std::net::Shutdown::Both);
             unreachable(error)
         })
@@ -359,7 +370,7 @@ impl Client {
 
 impl Drop for Client {
     fn drop(&mut self) {
-        // The listener has a descriptor of its own.
+        // Closing is not enough, because the listener thread has its own descriptor.
         let _gone = lock(&self.stream).shutdown(std::net::Shutdown::Both);
     }
 }
@@ -375,15 +386,15 @@ fn start_monitor(program: &Path, socket: &Path) -> io::Result<()> {
         .stdin(Stdio::null());
     begin_session(&mut monitor);
     let mut monitor = Own::start(&mut monitor)?;
-    // Somebody has to take its status, should it end before us.
+    // Reap the monitor if it exits before us.
     std::thread::spawn(move || monitor.wait());
     Ok(())
 }
 
-/// The process at the other end.
+/// Returns the PID of the socket's peer.
 fn peer(stream: &UnixStream) -> Option<Pid> {
     let peer = getsockopt(stream, PeerCredentials).ok()?;
-    // One that this process cannot see has the number 0, which would mean all of one's own.
+    // A peer outside our PID namespace has PID 0, which `kill` would take as our own process group.
     (peer.pid() > 0).then(|| Pid::from_raw(peer.pid()))
 }
 
@@ -409,7 +420,7 @@ fn listen(
             Message::Hello { .. } | Message::Other => {}
         }
     }
-    // Whoever waits for an answer hears that none comes.
+    // Wake all callers that are waiting for a reply.
     lock(waiting).clear();
     tell(News::Gone);
 }

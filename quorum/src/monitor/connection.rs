@@ -1,21 +1,22 @@
-//! One service at its monitor's socket: lines in, lines out, neither without a bound.
+//! The monitor's end of a client connection, with bounded line buffers in both directions.
 
 use super::protocol::{LINE_MAX, Message};
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 
-/// What waits for a client that does not read: far more than all groups together bring.
+/// Maximum bytes buffered for a client that does not read. Far more than all groups together
+/// produce.
 const OUT_MAX: usize = 16 * 1024 * 1024;
 
-/// So much is read at once, so that nobody else waits for long.
+/// Bytes read at a time, so that one client cannot delay the others for long.
 const CHUNK: usize = 64 * 1024;
 
 pub(super) struct Connection {
     stream: UnixStream,
     received: Vec<u8>,
     to_send: Vec<u8>,
-    /// It is gone, or broke its word.
+    /// Whether the client has disconnected or violated the protocol.
     pub(super) is_over: bool,
 }
 
@@ -30,7 +31,7 @@ impl Connection {
         })
     }
 
-    /// The lines that have come.
+    /// Returns the complete lines that have arrived.
     pub(super) fn receive(&mut self) -> Vec<Vec<u8>> {
         let mut chunk = vec![0; CHUNK];
         match self.stream.read(&mut chunk) {
@@ -46,7 +47,7 @@ impl Connection {
         lines
     }
 
-    /// Sends it, now or when the client reads on.
+    /// Sends a message, buffering it if the client is not reading.
     pub(super) fn say(&mut self, message: &Message) {
         if let Ok(line) = serde_json::to_string(message) {
             self.to_send.extend_from_slice(line.as_bytes());
@@ -67,7 +68,7 @@ impl Connection {
         }
     }
 
-    /// Is there something that it has not taken yet?
+    /// Returns whether any output is still buffered.
     pub(super) fn is_behind(&self) -> bool {
         !self.to_send.is_empty()
     }

@@ -1,4 +1,4 @@
-//! Where a group tells how far it is, in the words of sd_notify: `READY=1`, `STATUS=…`.
+//! The socket on which a group reports its progress in the sd_notify format: `READY=1`, `STATUS=…`.
 
 use crate::kinds::worker::{TEXT_MAX, WHY};
 use std::fs::remove_file;
@@ -7,27 +7,27 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 
-/// So many messages at once, so that nobody else waits for long.
+/// Maximum number of messages read at a time, so that one group cannot delay the others for long.
 const READS_MAX: usize = 64;
 
-/// What of one message is read.
+/// Maximum bytes read from one message.
 const BYTES_MAX: usize = 4096;
 
-/// A socket of one group. Its folder is for this user alone, so nobody else speaks there.
+/// One group's notify socket. Its directory is private, so other users cannot send to it.
 #[derive(Debug)]
 pub(super) struct Ear {
     socket: UnixDatagram,
     path: PathBuf,
 }
 
-/// What a group has told.
+/// A message from a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Said {
-    /// It is ready.
+    /// The group is ready.
     Ready,
-    /// How far it is.
+    /// A progress message.
     Status(String),
-    /// Why it has failed.
+    /// The reason for a failure.
     Why(String),
 }
 
@@ -43,7 +43,7 @@ impl Ear {
         &self.path
     }
 
-    /// What has come since the last time.
+    /// Returns the pending notifications.
     pub(super) fn hear(&self) -> Vec<Said> {
         let mut bytes = [0; BYTES_MAX];
         let mut heard = Vec::new();

@@ -1,4 +1,5 @@
-//! One group that a monitor keeps: what is known of it, its keeper, and what cares for its resource.
+//! The monitor's entry for one group: its state, its keeper, and the runner of its resource's
+//! hooks.
 
 use super::attendant::{Attendant, Tell};
 use super::care::{Care, Wish};
@@ -16,29 +17,30 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-/// What a group says of how far it is, is told on so often at most.
+/// Minimum interval between reports of a group's status text.
 const TOLD_AGAIN: Duration = Duration::from_millis(250);
 
 pub(super) struct Entry {
     pub(super) group: Supervised,
-    /// Which one this is of all that the monitor has had.
+    /// A serial number that is unique within this monitor.
     pub(super) number: u64,
-    /// None for what an earlier monitor has left.
+    /// The keeper, or `None` for a group left by an earlier monitor.
     kept: Option<Kept>,
-    /// What a command prints; workers report for themselves.
+    /// Captures a command's output. Workers report their own errors.
     capture: Option<Capture>,
     freezing: Freezing,
     place: Option<Place>,
     pub(super) ear: Option<Ear>,
     attendant: Option<Attendant>,
-    /// It is to go on, until then, as soon as clients reach all of its group again.
+    /// The deadline of a pending thaw, which waits until all resources of the cluster group are
+    /// restored.
     thaw_until: Option<Instant>,
     is_ready: bool,
-    /// It was told to stop since all is to end.
+    /// Whether the group has been stopped for the monitor's shutdown.
     is_to_end: bool,
     said: Option<String>,
     why: Option<String>,
-    /// It has said something more, which is told then.
+    /// When to report a changed status.
     tell_at: Option<Instant>,
     told_at: Instant,
 }
@@ -85,7 +87,7 @@ impl Entry {
         Ok(entry)
     }
 
-    /// What an earlier monitor has left.
+    /// Creates an entry for a group left by an earlier monitor.
     pub(super) fn left(
         note: Note,
         number: u64,
@@ -134,7 +136,7 @@ impl Entry {
         })
     }
 
-    /// Are both resources of one group of the cluster, under one assignment?
+    /// Returns whether both entries belong to the same cluster group and assignment.
     pub(super) fn is_beside(&self, other: &Self) -> bool {
         let places = self.place.as_ref().zip(other.place.as_ref());
         places.is_some_and(|(one, other)| {
@@ -166,7 +168,7 @@ impl Entry {
         Ok(())
     }
 
-    /// The same, once, when all is to end.
+    /// Stops the group for the monitor's shutdown. Later calls do nothing.
     pub(super) fn say_farewell(&mut self, at: Instant, grace: Duration) -> Result<(), Refusal> {
         if std::mem::replace(&mut self.is_to_end, true) {
             return Ok(());
@@ -188,7 +190,8 @@ impl Entry {
         Ok(())
     }
 
-    /// When all is to end and no node says in which order: first what runs programs, then what clients reach, and last the disks.
+    /// Returns the stop order for a shutdown that no node directs: programs first, then addresses,
+    /// and disks last.
     pub(super) fn ends_in_turn(&self) -> u8 {
         let kind = self.place.as_ref().map(|place| place.kind.as_str());
         match kind {
@@ -198,38 +201,38 @@ impl Entry {
         }
     }
 
-    /// When it comes back, among those of its group.
+    /// Returns when the resource is restored, relative to the others of its group.
     pub(super) fn turn(&self) -> Turn {
         self.place
             .as_ref()
             .map_or(Turn::Clients, |place| turn(&place.kind))
     }
 
-    /// It comes back only after others of its group.
+    /// Postpones the restore while other resources of the group are restored first.
     pub(super) fn wait_to_come_back(&mut self, at: Instant, until: Instant) {
         self.wait(until);
         self.group.waits_to_come_back(at);
     }
 
-    /// Is it too late to come back?
+    /// Returns whether the deadline has passed, so that it is too late to restore.
     pub(super) fn is_late(&self, at: Instant) -> bool {
         at >= self.group.until
     }
 
-    /// It stands still until it is told again to go on.
+    /// Cancels the thaw, so that the group stays frozen until the next one.
     pub(super) fn stay(&mut self, at: Instant) {
         self.thaw_until = None;
         self.group.stays(at);
         self.tell_at = Some(at);
     }
 
-    /// Another one of its group cannot come back, for this reason: it is killed as it stands.
+    /// Kills the frozen group because a sibling resource cannot be restored, for the reason `why`.
     pub(super) fn end_with(&mut self, at: Instant, why: &str) -> Result<(), Refusal> {
         self.why.get_or_insert_with(|| why.to_owned());
         self.kill(at)
     }
 
-    /// Why its group cannot go on, when it cannot come back.
+    /// Returns the reason to give the siblings when this resource cannot be restored.
     pub(super) fn why_not_back(&self) -> String {
         let resource = self.place.as_ref().map(|place| place.resource.as_str());
         let why = self.why.as_deref().unwrap_or_default();
@@ -239,14 +242,15 @@ impl Entry {
         )
     }
 
-    /// All that its group needs is back: it goes on, if it was to.
+    /// Carries out the pending thaw, if any, once all siblings are restored.
     pub(super) fn go_on(&mut self) {
         if let Some(until) = self.thaw_until.take() {
             self.with_keeper(|kept| kept.thaw(until));
         }
     }
 
-    /// A command that is ended before it was ready has failed to start, so its output is kept.
+    /// Marks the exit of a ready command as expected. One that is stopped earlier has failed to
+    /// start, so its output is kept.
     fn expect_end(&self) {
         if let Some(capture) = self.capture.as_ref().filter(|_| self.is_ready) {
             capture.expect_end();
@@ -259,7 +263,7 @@ impl Entry {
         }
     }
 
-    /// What the time brings.
+    /// Performs the action that is due at `at`, if any.
     pub(super) fn act(&mut self, at: Instant, name: &str, places: &Places) {
         let was_freezing = self.group.state == State::Freezing;
         match self.group.act(at) {
@@ -279,19 +283,19 @@ impl Entry {
         }
     }
 
-    /// What is to be done for its resource now.
+    /// Returns the resource's hook that is due now.
     pub(super) fn wish(&self, at: Instant) -> Option<Wish> {
         self.group.care.as_ref()?.next(at)
     }
 
-    /// It waits a moment for others.
+    /// Postpones the pending hook, to wait for other resources.
     pub(super) fn wait(&mut self, until: Instant) {
         if let Some(care) = &mut self.group.care {
             care.wait(until);
         }
     }
 
-    /// Does that.
+    /// Starts a hook.
     pub(super) fn begin(&mut self, wish: Wish) {
         if let (Some(care), Some(attendant)) = (&mut self.group.care, &self.attendant) {
             care.begin();
@@ -299,19 +303,19 @@ impl Entry {
         }
     }
 
-    /// That was done, or does not work. Can it not come back?
+    /// Records a hook's outcome. Returns `true` if the resource cannot be restored.
     pub(super) fn cared(&mut self, at: Instant, wish: Wish, outcome: Outcome) -> bool {
         self.hear(at);
         let works = outcome.is_ok();
         match outcome {
             Err(why) if !why.0.is_empty() => self.why = Some(why.0),
-            // What it has failed with is told with its end.
+            // Keep any earlier failure reason, which is reported when the group has ended.
             Ok(()) | Err(_) => {}
         }
         self.group.cared(at, wish, works)
     }
 
-    /// Takes what the group has said.
+    /// Processes the group's pending notifications.
     pub(super) fn hear(&mut self, at: Instant) {
         let heard = self.ear.as_ref().map(Ear::hear).unwrap_or_default();
         for said in heard {
@@ -327,14 +331,14 @@ impl Entry {
         }
     }
 
-    /// When something is to be done.
+    /// Returns when the next action is due.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         let care = self.group.care.as_ref().and_then(Care::due);
         let dues = [self.group.next_deadline(), care, self.tell_at];
         dues.into_iter().flatten().min()
     }
 
-    /// Is it time to tell what it has said?
+    /// Returns whether a status report is due, and if so marks it as sent.
     pub(super) fn has_more_to_tell(&mut self, at: Instant) -> bool {
         let is_due = self.tell_at.is_some_and(|due| at >= due);
         if is_due {
@@ -343,7 +347,7 @@ impl Entry {
         is_due
     }
 
-    /// As it is told, without its processes.
+    /// Returns the status to report, without the process list.
     pub(super) fn status(&self, name: &str) -> Status {
         let group = &self.group;
         Status {
@@ -359,7 +363,7 @@ impl Entry {
         }
     }
 
-    /// What tells it apart from how it was before.
+    /// Returns the values by which a state change is detected.
     pub(super) fn stage(&self) -> (State, bool, bool) {
         (self.group.state, self.is_ready, self.group.is_silent())
     }

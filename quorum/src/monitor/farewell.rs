@@ -1,21 +1,22 @@
-//! The end of a monitor whose service does not come back.
+//! Shuts down monitors whose service will not come back.
 
 use super::{Client, ClientError, siblings};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// How often it is asked what is left.
+/// Interval at which the remaining groups are polled.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// What was killed is gone within this time.
+/// Time within which killed processes exit.
 const KILLED_WITHIN: Duration = Duration::from_secs(10);
 
-/// Stops every group of the monitor at this socket and of its [siblings], frozen ones too, and then the monitors. What does not end
-/// within the grace is killed. A socket at which nobody listens is fine.
+/// Stops every group, frozen or not, of the monitor at `socket` and of its [siblings], and then the
+/// monitors. Groups that outlast the grace period are killed. A socket without a listener is not an
+/// error.
 ///
 /// # Errors
-/// [`ClientError::Silent`] when something is left all the same.
+/// Returns [`ClientError::Silent`] if something is still left.
 pub fn end_everything(socket: &Path, grace: Duration) -> Result<(), ClientError> {
     let sockets = siblings(socket);
     std::thread::scope(|scope| {
@@ -24,7 +25,7 @@ pub fn end_everything(socket: &Path, grace: Duration) -> Result<(), ClientError>
             scope.spawn(move || end_one(&socket, grace))
         };
         let ends: Vec<_> = sockets.iter().map(end).collect();
-        // Each of them ends what it can, whatever becomes of the others.
+        // Wait for every monitor, even if one fails.
         let ended = ends
             .into_iter()
             .map(|end| end.join().unwrap_or(Err(ClientError::Silent)));
@@ -52,7 +53,7 @@ fn end_one(socket: &Path, grace: Duration) -> Result<(), ClientError> {
             }
             return Ok(());
         }
-        // One of an earlier program is told group by group.
+        // An older monitor needs a separate stop for each group.
         Err(ClientError::Refused(_)) => {}
         Err(why) => return Err(why),
     }

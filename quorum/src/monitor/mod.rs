@@ -1,4 +1,4 @@
-//! A monitor: one process that keeps many groups of processes, each until a deadline of its own.
+//! The monitor: one process that supervises many groups of processes, each with its own deadline.
 //!
 //! ```text
 //!   service ──Unix socket──► monitor ──► keeper of web ──► nginx …
@@ -6,26 +6,28 @@
 //!                              └ its own session and control group
 //! ```
 //!
-//! Each is the processes of one *resource*, a `Supervised`. The released protocol and [`Client`] call it `group`; the cluster's
-//! group that it belongs to appears only in its place.
+//! Each such group is the processes of one *resource*, a `Supervised`. The released protocol and
+//! [`Client`] call it `group`; the cluster group that it belongs to appears only in its `Place`.
 //!
-//! The service starts a monitor with [`Client::launch`] and speaks to it through a [`Client`]. It prolongs the deadlines
-//! while it has the right to run the groups. When no prolongation comes, each group is frozen at its deadline: by its
-//! keeper, and by the monitor as well, so that one of the two may hang or die. Then somebody with the right thaws it, or
-//! kills it as it stands.
+//! The service starts a monitor with [`Client::launch`] and controls it through a [`Client`]. It
+//! extends the deadlines while it has the right to run the groups. Without an extension, each group
+//! is frozen at its deadline by both its keeper and the monitor, so that either may hang or die. A
+//! service with the right then thaws the group, or kills it while frozen.
 //!
-//! A service that was restarted connects again and asks for the [list](Client::list): each group is named with the
-//! *assignment* under which it was started, a text that the monitor only hands back.
+//! A restarted service reconnects and requests the [list](Client::list), which gives each group
+//! with the *assignment* under which it was started. The monitor treats that text as opaque.
 //!
-//! A group of processes can be more than that: the worker of an address, say. Then the monitor hides the resource from clients
-//! when the group stands still, lets them reach it again before it goes on, and takes away what is left when it is dead.
-//! A slow resource holds up no other one, since each has threads of its own.
+//! A resource can be more than its processes, such as an address with its worker. The monitor then
+//! hides it from clients while the group is frozen, restores it before the group resumes, and
+//! removes its leftovers when the group is dead. Each resource has its own threads, so a slow one
+//! delays no other.
 //!
 //! Invariants:
-//! * a monitor decides nothing about what shall run: it starts what it is told, and starts nothing again;
-//! * what has ended stays in the list until its name is used again, so no exit is missed;
-//! * what is left over from an earlier monitor is killed, and its name refused until nothing of it is there;
-//! * everything that comes over the socket is bounded, and a newer service can speak to an older monitor.
+//! * a monitor never decides what runs: it starts groups only on request, and restarts nothing;
+//! * a group that has exited stays in the list until its name is reused, so no exit is missed;
+//! * leftovers of an earlier monitor are killed, and their names are refused until nothing of them
+//!   remains;
+//! * all input from the socket is bounded, and a newer service can control an older monitor.
 
 mod attendant;
 mod care;
@@ -51,5 +53,5 @@ pub use protocol::{Refusal, Start, State, Status};
 pub use serve::{Monitor, Settings};
 pub use siblings::siblings;
 
-/// The hidden name under which a program runs as a monitor: its first argument.
+/// The hidden first argument that makes a program run as a monitor.
 pub const ROLE: &str = "keep-groups";

@@ -1,14 +1,14 @@
-//! The last lines that a command printed before it failed.
+//! Saves the last output of a command that failed.
 //!
 //! ```text
-//!   command ──pipe──► a thread of the monitor ──► the monitor's standard error (the journal)
-//!                                     └─ at the end ──► output/GROUP/RESOURCE beside the socket
+//!   command ──pipe──► monitor thread ──► the monitor's standard error (the journal)
+//!                           └─ on exit ──► output/GROUP/RESOURCE next to the socket
 //! ```
 //!
 //! Invariants:
-//! * only the thread of that command waits for a slow journal, never a keeper or the monitor's loop;
+//! * only the command's own thread waits for a slow journal, never a keeper or the monitor's loop;
 //! * only the monitor's user can read the files, since output may contain secrets;
-//! * a command that was ready and was asked to end has not failed, and leaves the file as it is.
+//! * a command that was ready and was asked to stop has not failed, and leaves the file unchanged.
 
 use nix::errno::Errno;
 use std::fs::{self, DirBuilder, OpenOptions};
@@ -19,18 +19,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// This much of the end is kept.
+/// Number of trailing bytes that are kept.
 pub(crate) const TAIL_BYTES: usize = 4096;
 
-/// A monitor has one such thread for each command.
+/// A small stack, because a monitor has one relay thread for each command.
 const STACK_BYTES: usize = 128 * 1024;
 
-/// The folder with the files of all monitors whose sockets are beside this one.
+/// Returns the output directory, which all monitors with sockets in the same directory share.
 pub(crate) fn folder(socket: &Path) -> PathBuf {
     socket.with_file_name("output")
 }
 
-/// The file of a resource in that folder; none for names that would lead elsewhere.
+/// Returns a resource's output file, or `None` for names that could escape the directory.
 pub(crate) fn file(folder: &Path, group: &str, resource: &str) -> Option<PathBuf> {
     let is_plain = |name: &str| !name.is_empty() && !name.starts_with('.') && !name.contains('/');
     (is_plain(group) && is_plain(resource)).then(|| folder.join(group).join(resource))
@@ -42,7 +42,7 @@ pub(super) struct Capture {
 }
 
 impl Capture {
-    /// Returns the descriptor that the command is to print to.
+    /// Starts capturing, and returns the descriptor to which the command must write.
     pub(super) fn start(file: PathBuf) -> io::Result<(Self, OwnedFd)> {
         let (reader, writer) = io::pipe()?;
         let is_end_expected = Arc::<AtomicBool>::default();
@@ -51,20 +51,20 @@ impl Capture {
         thread.stack_size(STACK_BYTES).spawn(move || {
             let tail = relay(reader, forward);
             if !expected.load(Ordering::Acquire) {
-                // The journal has all of it in any case.
+                // Ignore errors, since the journal has the full output.
                 drop(save(&file, &tail));
             }
         })?;
         Ok((Self { is_end_expected }, writer.into()))
     }
 
-    /// The command is asked to end, so its end is no failure.
+    /// Records that the command was asked to stop, so that its exit is not a failure.
     pub(super) fn expect_end(&self) {
         self.is_end_expected.store(true, Ordering::Release);
     }
 }
 
-/// Passes everything on, and returns the end of it.
+/// Forwards all input, and returns its tail.
 fn relay(mut from: impl Read, mut to: impl FnMut(&[u8])) -> Vec<u8> {
     let (mut tail, mut chunk) = (Vec::new(), [0; 16 * 1024]);
     loop {

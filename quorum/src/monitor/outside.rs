@@ -22,21 +22,21 @@ const FREEZE_AGAIN: Duration = Duration::from_millis(1);
 /// Addresses are removed after this time even if some process still runs.
 const FREEZE_MAX: Duration = Duration::from_millis(50);
 
-/// One resource that a monitor has started and not seen to its end.
+/// A resource that a monitor has started and not yet cleaned up.
 pub(crate) struct Found {
-    /// The monitor's name for it.
+    /// The monitor's name for the resource.
     pub(crate) name: String,
     note: Note,
     family: Family,
 }
 
-/// The names of the resources of the monitor at this socket.
+/// Lists the resources of the monitor at `socket`.
 pub(crate) fn names(socket: &Path) -> Vec<String> {
     let notes = places::notes(&places::groups_folder(socket));
     notes.into_iter().map(|(name, _)| name).collect()
 }
 
-/// Those of its resources that have one of these names.
+/// Finds the monitor's resources that have one of these names.
 pub(crate) fn find(socket: &Path, names: &BTreeSet<String>) -> Vec<Found> {
     let folder = places::groups_folder(socket);
     let mut notes = places::notes(&folder);
@@ -56,7 +56,8 @@ pub(crate) fn find(socket: &Path, names: &BTreeSet<String>) -> Vec<Found> {
     found.collect()
 }
 
-/// Freezes all of them, and then hides each from its clients. Returns the outcomes in their order.
+/// Freezes all resources, and then hides each from its clients. Returns the outcomes in the same
+/// order.
 pub(crate) fn freeze(resources: &[Found]) -> Vec<Outcome> {
     let until = now() + FREEZE_MAX;
     let mut moving: Vec<_> = resources
@@ -93,7 +94,7 @@ pub(crate) fn freeze(resources: &[Found]) -> Vec<Outcome> {
 }
 
 impl Found {
-    /// Its name for operators, as `GROUP.RESOURCE`.
+    /// Returns the name for operators, as `GROUP.RESOURCE`.
     pub(crate) fn title(&self) -> String {
         let place = self.note.place.as_ref();
         place.map_or_else(
@@ -109,17 +110,17 @@ impl Found {
     }
 }
 
-/// The process that listens at this socket. The kernel knows it even if that process hangs.
+/// Returns the process that listens on this socket. The kernel knows it even if that process hangs.
 fn listener(path: &Path) -> Option<Pid> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None).ok()?;
     socket.set_nonblocking(true).ok()?;
     socket.connect(&SockAddr::unix(path).ok()?).ok()?;
     let pid = getsockopt(&socket, PeerCredentials).ok()?.pid();
-    // A process outside this PID namespace has the number 0.
+    // A process outside this PID namespace has PID 0.
     (pid > 0).then(|| Pid::from_raw(pid))
 }
 
-/// The monitor's children that have a file of this folder open, by the name of that file.
+/// Returns the monitor's children that have a file in `directory` open, keyed by file name.
 fn keepers(monitor: Pid, folder: &Path) -> BTreeMap<String, Pid> {
     let folder = folder.canonicalize().unwrap_or_else(|_| folder.to_owned());
     let lock_of = |child: Pid| {

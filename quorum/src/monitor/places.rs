@@ -1,16 +1,19 @@
-//! Where a monitor is found, and what keeps two of them, or two generations of one group, apart.
+//! A monitor's files and cgroups, and the locks that exclude a second monitor or a second
+//! incarnation of a group.
 //!
-//! | beside the socket | it is locked by |
+//! | file | locked by |
 //! |---|---|
 //! | `SOCKET.lock` | the monitor |
-//! | `SOCKET.groups/GROUP` | the group's keeper, and every process that it started and that left it open |
+//! | `SOCKET.groups/GROUP` | the group's keeper, and every descendant that keeps the file open |
 //!
-//! A group's file says what it is, so that the next monitor can clear it. In `SOCKET.ears` groups tell how far they are.
+//! A group's file describes the group, so that the next monitor can clear it. `SOCKET.ears` holds
+//! the groups' notify sockets.
 //!
-//! Control groups belong to systemd where it runs. It leaves those below a unit with `Delegate=` alone, so the groups of a machine live
-//! in such a unit, [`HOME`]. On a machine without it they are in `qctl` at the root.
+//! Where systemd runs, it owns the cgroups, but leaves those under a unit with `Delegate=` alone. A
+//! machine's groups therefore live in such a unit, [`HOME`]. Without that unit they are in the
+//! top-level cgroup `qctl`.
 //!
-//! The locks belong to open files, so they end with whoever had them open, however that ended.
+//! The locks belong to open files, so they are released however their holders exit.
 
 use super::ear::Ear;
 use super::protocol::Refusal;
@@ -24,19 +27,20 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
-/// A longer file than that of a group is none.
+/// Maximum size of a group's file, in bytes.
 const NOTE_MAX: u64 = 512 * 1024;
 
-/// Below a monitor's own control group.
+/// The name of the groups' parent cgroup, inside a monitor's own.
 const GROUPS: &str = "groups";
 
-/// The control group of `qctl-groups.service`. Which journal a command writes to, and when a shutdown ends it, follow from it.
+/// The cgroup of `qctl-groups.service`. It determines which journal a command writes to, and when a
+/// shutdown stops it.
 const HOME: &str = "system.slice/qctl-groups.service";
 
-/// Where the sockets of this machine's own monitors are: those of hosts that are played are elsewhere.
+/// The socket directory of this machine's real monitors. Simulated hosts use other directories.
 const SOCKETS: &str = "/run/qctl";
 
-/// What the file of a group says.
+/// The contents of a group's file.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Note {
@@ -48,19 +52,19 @@ pub(super) struct Places {
     socket: PathBuf,
     groups: PathBuf,
     ears: PathBuf,
-    /// Where each group has a control group of its own, if the host lets us.
+    /// The parent of the groups' cgroups, if the host allows cgroups.
     pub(super) cgroup: Option<Cgroup>,
-    /// Where earlier monitors at this socket may have had them.
+    /// The cgroups that earlier monitors on this socket may have used.
     earlier: Vec<Cgroup>,
     /// Held as long as the monitor lives.
     _lock: File,
 }
 
 impl Places {
-    /// Takes the place of the monitor at this socket.
+    /// Becomes the monitor for `socket`.
     ///
     /// # Errors
-    /// `ResourceBusy` when another one lives.
+    /// Returns `ResourceBusy` if another monitor is running.
     pub(super) fn take(socket: &Path, with_cgroup: bool) -> io::Result<(Self, UnixListener)> {
         let lock = locked(&beside(socket, "lock")).map_err(|why| match why {
             TryLockError::WouldBlock => io::Error::new(
@@ -82,7 +86,7 @@ impl Places {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}
         }
-        // For this user alone, from the first moment on.
+        // Create the socket with owner-only permissions from the start.
         let before = nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o177));
         let listener = UnixListener::bind(socket);
         nix::sys::stat::umask(before);
@@ -99,7 +103,8 @@ impl Places {
         Ok((places, listener))
     }
 
-    /// A control group and a lock for this group, unless something of its earlier life is there.
+    /// Creates the cgroup and lock for a group. Fails if anything of its previous incarnation
+    /// remains.
     pub(super) fn room(&self, group: &str, note: &Note) -> Result<(Option<Cgroup>, File), Refusal> {
         let refused = |error: io::Error| Refusal::System {
             errno: error.raw_os_error().unwrap_or(libc::EIO),
@@ -123,24 +128,24 @@ impl Places {
         Ok((cgroup, lock))
     }
 
-    /// Where a group tells how far it is: a number that no group of an earlier monitor has.
+    /// Opens a group's notify socket, under a name that no earlier monitor has used.
     pub(super) fn ear(&self, number: u64) -> io::Result<Ear> {
         let name = format!("{}.{number}", std::process::id());
         Ear::open(self.ears.join(name))
     }
 
-    /// Where the last output of a resource is kept when it fails.
+    /// Returns the file for a failed resource's last output.
     pub(super) fn output(&self, group: &str, resource: &str) -> Option<PathBuf> {
         super::output::file(&super::output::folder(&self.socket), group, resource)
     }
 
-    /// What earlier monitors have started here, and not seen to its end.
+    /// Returns the groups that earlier monitors started and did not clean up.
     pub(super) fn left(&self) -> Vec<(String, Note)> {
         notes(&self.groups)
     }
 
-    /// Kills what an earlier monitor's group has left, as far as it is known. Its keeper, if that lives, does the same. Is
-    /// nothing left?
+    /// Kills the known processes of an earlier monitor's group, as its keeper does if still alive.
+    /// Returns whether none is left.
     pub(super) fn bury(&self, group: &str) -> bool {
         let mut is_empty = true;
         for ours in &self.earlier {
@@ -151,13 +156,13 @@ impl Places {
         is_empty && !matches!(lock, Err(TryLockError::WouldBlock))
     }
 
-    /// Nothing of the group is left.
+    /// Removes the file of a group that is completely gone.
     pub(super) fn forget(&self, group: &str) {
-        // Nobody but the monitor opens it.
+        // Only the monitor opens this file.
         let _gone = remove_file(self.groups.join(group));
     }
 
-    /// Leaves nothing behind: for a monitor that keeps nothing any more.
+    /// Removes the socket, directories and cgroups of a monitor that has no groups left.
     pub(super) fn leave(&self) {
         let _gone = remove_file(&self.socket);
         let _gone = remove_dir_all(&self.groups);
@@ -171,18 +176,18 @@ impl Places {
     }
 }
 
-/// The folder with the files of the groups of the monitor at this socket.
+/// Returns the directory of the group files of the monitor at `socket`.
 pub(super) fn groups_folder(socket: &Path) -> PathBuf {
     beside(socket, "groups")
 }
 
-/// The directories in which those groups may have their control groups, the best first.
+/// Returns the possible parent directories of the groups' cgroups, in order of preference.
 pub(super) fn groups_cgroups(socket: &Path) -> Vec<PathBuf> {
     let possible = possible_cgroups(socket).into_iter();
     possible.map(|ours| ours.directory().join(GROUPS)).collect()
 }
 
-/// The name and the note of each file in the folder of groups.
+/// Returns the name and contents of each group file in `directory`.
 pub(super) fn notes(folder: &Path) -> Vec<(String, Note)> {
     let entries = read_dir(folder).into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
@@ -196,7 +201,7 @@ pub(super) fn notes(folder: &Path) -> Vec<(String, Note)> {
     names.filter_map(noted).collect()
 }
 
-/// A file beside the socket, named after it.
+/// Returns the socket's path with a suffix.
 fn beside(socket: &Path, what: &str) -> PathBuf {
     let mut name = socket.as_os_str().to_owned();
     name.push(".");
@@ -212,14 +217,14 @@ fn locked(path: &Path) -> Result<File, TryLockError> {
     Ok(file)
 }
 
-/// Does this machine have a unit of systemd for its groups?
+/// Returns whether this machine has the systemd unit for its groups.
 #[must_use]
 pub fn has_home() -> bool {
     let root = Cgroup::root();
     root.is_some_and(|root| root.directory().join(HOME).is_dir())
 }
 
-/// The control groups that a monitor at this socket may have, the best first.
+/// Returns the cgroups that a monitor at `socket` may use, in order of preference.
 fn possible_cgroups(socket: &Path) -> Vec<Cgroup> {
     let name: String = socket.to_string_lossy().replace('/', "-");
     let root = Cgroup::root();
@@ -234,8 +239,9 @@ fn possible_cgroups(socket: &Path) -> Vec<Cgroup> {
     all.map(below).collect()
 }
 
-/// Moves this process out of the control group of whoever started it, whose end would be its own; the groups are beside it.
-/// None where this is not allowed: then groups are frozen by signals.
+/// Moves this process out of its parent's cgroup, so that it is not killed with the parent, and
+/// returns the sibling cgroup for the groups. Returns `None` if that is not allowed; groups are
+/// then frozen by signals.
 fn settle_in(ours: &Cgroup) -> Option<Cgroup> {
     ours.child("monitor").ok()?.enter().ok()?;
     ours.child(GROUPS).ok()

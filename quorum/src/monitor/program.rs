@@ -1,9 +1,9 @@
-//! Which program a process runs: an upgrade puts another file in its place.
+//! Identifies the executable that a process runs, which an upgrade replaces with another file.
 
 use std::fmt;
 use std::os::unix::fs::MetadataExt;
 
-/// A program, told from others by its file. The file may have lost its name since.
+/// An executable, identified by device and inode. The file may have been unlinked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Program {
     device: u64,
@@ -11,7 +11,7 @@ pub struct Program {
 }
 
 impl Program {
-    /// That of this process. None where the system does not tell.
+    /// Returns this process's executable, or `None` if the system does not report it.
     #[must_use]
     pub fn own() -> Option<Self> {
         Self::at("/proc/self/exe")

@@ -1,9 +1,9 @@
-//! What a service and its monitor say to each other: one JSON value a line.
+//! The protocol between a service and its monitor: one JSON value per line.
 //!
-//! The monitor greets with its version. Each request has a number, which its answer repeats; a prolongation has no answer.
-//! Each change of a group is told to every client as its new status. Both sides ignore fields that they do not know, and a
-//! monitor refuses orders that it does not know, so a service that was upgraded gets along with the monitor that it had
-//! started before.
+//! The monitor first sends its version. Each request has an ID that its reply repeats; a deadline
+//! extension has no reply. Whenever a group changes, every client gets its new status. Both sides
+//! ignore unknown fields, and a monitor refuses unknown orders, so an upgraded service still works
+//! with the monitor that it started earlier.
 
 use crate::kinds::{COMMAND, Place};
 use quorum_core::Instant;
@@ -11,31 +11,33 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Counted up when neighbours can no longer understand each other.
+/// The protocol version, incremented on incompatible changes.
 pub(super) const VERSION: u32 = 1;
 
-/// The longest line, its end included: a command with its environment.
+/// Maximum length of a request line, including the newline. It must fit a command with its
+/// environment.
 pub(super) const LINE_MAX: usize = 256 * 1024;
 
-/// The longest name of a group, and of an assignment.
+/// Maximum length of a group's name and of an assignment.
 const NAME_MAX: usize = 200;
 
-/// To the monitor.
+/// A message to the monitor.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, Debug)]
 pub(super) struct Request {
-    /// None where no answer is wanted.
+    /// The request ID, or `None` if no reply is wanted.
     pub(super) id: Option<u64>,
     pub(super) order: MonitorOrder,
 }
 
-/// What a monitor is to do.
+/// The action that a request asks for.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, Debug)]
 #[serde(tag = "do", rename_all = "kebab-case")]
 pub(super) enum MonitorOrder {
     Start(Start),
-    /// The same for what is more than its processes: a monitor that knows only those refuses it.
+    /// Like `Start`, for a resource that is more than its processes. Monitors that support only
+    /// commands refuse it.
     StartResource(Start),
-    /// Every group, if none is named.
+    /// Extends the deadline of one group, or of all if `group` is `None`.
     Prolong {
         group: Option<String>,
         until_ns: u64,
@@ -56,11 +58,11 @@ pub(super) enum MonitorOrder {
     },
     List,
     End,
-    /// Everything stops, and then the monitor ends.
+    /// Stops all groups, and then makes the monitor exit.
     EndAll {
         grace_ns: u64,
     },
-    /// Only the answer counts, and a refusal is one: a monitor that answers does not hang.
+    /// A ping. Any reply, even a refusal, shows that the monitor is not hung.
     Knock,
 }
 
@@ -68,30 +70,31 @@ pub(super) enum MonitorOrder {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, Debug)]
 #[non_exhaustive]
 pub struct Start {
-    /// Its name: letters, digits, `-`, `_` and `.`, which is not the first.
+    /// The group's name: letters, digits, `-`, `_` and `.`, not starting with `.`.
     pub group: String,
-    /// Under which assignment it runs: text for the service, which the monitor hands back.
+    /// The assignment under which the group runs. The monitor only stores and returns this text.
     pub assignment: String,
     /// The command and its arguments.
     pub argv: Vec<String>,
-    /// What it finds in its environment, beside the monitor's.
+    /// Variables to add to the monitor's environment.
     #[serde(default)]
     pub environment: BTreeMap<String, String>,
-    /// Its working directory; `/`, if none is said.
+    /// The working directory; `/` by default.
     #[serde(default)]
     pub directory: Option<String>,
-    /// It may run until this point on CLOCK_BOOTTIME.
+    /// The deadline, in nanoseconds on CLOCK_BOOTTIME.
     pub until_ns: u64,
-    /// What it is a resource of. What is more than a command is silenced when it is frozen, and cleared at its end.
+    /// The resource that the group runs. Types other than commands are silenced when frozen, and
+    /// cleared when they exit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub place: Option<Place>,
-    /// It says at `NOTIFY_SOCKET` when it is ready.
+    /// Whether the command reports its readiness on `NOTIFY_SOCKET`.
     #[serde(default)]
     pub notifies: bool,
 }
 
 impl Start {
-    /// This command, under this name and assignment, until this point.
+    /// Creates a request to run `argv` until the deadline, under this name and assignment.
     pub fn new(
         group: impl Into<String>,
         assignment: impl Into<String>,
@@ -110,20 +113,20 @@ impl Start {
         }
     }
 
-    /// The same, and it may run until then.
+    /// Replaces the deadline.
     #[must_use]
     pub fn until(mut self, until: Instant) -> Self {
         self.until_ns = nanoseconds(until);
         self
     }
 
-    /// Is it more than its processes?
+    /// Returns whether this is a resource with a worker, rather than a plain command.
     pub(super) fn is_more(&self) -> bool {
         let place = self.place.as_ref();
         place.is_some_and(|place| place.kind != COMMAND)
     }
 
-    /// Can it be started at all?
+    /// Validates the request.
     pub(super) fn check(&self) -> Result<(), Refusal> {
         let wrong = |what: &str| {
             Err(Refusal::Malformed {
@@ -159,16 +162,17 @@ impl Start {
     }
 }
 
-/// From the monitor.
+/// A message from the monitor.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, Debug)]
 #[serde(tag = "say", rename_all = "kebab-case")]
 pub(super) enum Message {
     Hello {
         version: u32,
-        /// Each of its groups has a control group, which the kernel freezes as one.
+        /// Whether each group has a cgroup, which the kernel freezes as a whole.
         #[serde(default)]
         freezer: bool,
-        /// The descriptor of the memory in which all groups are prolonged. An older monitor has none, and wants to be told.
+        /// The descriptor of the shared deadline of all groups. An older monitor has none, and
+        /// needs `Prolong` orders.
         #[serde(default)]
         deadline: Option<i32>,
     },
@@ -184,88 +188,92 @@ pub(super) enum Message {
         groups: Vec<Status>,
     },
     Changed(Status),
-    /// What this version does not know.
+    /// A message that this version does not know.
     #[serde(other)]
     Other,
 }
 
-/// A group of processes, as it is.
+/// The status of a group of processes.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, Debug)]
 #[non_exhaustive]
 pub struct Status {
-    /// Its name.
+    /// The group's name.
     pub group: String,
-    /// Under which assignment it was started; none for what an earlier monitor has left.
+    /// The assignment under which the group was started. May be `None` for a leftover of an earlier
+    /// monitor.
     pub assignment: Option<String>,
-    /// How far it is.
+    /// The group's state.
     pub state: State,
-    /// It may run until this point on CLOCK_BOOTTIME.
+    /// The deadline, in nanoseconds on CLOCK_BOOTTIME.
     pub until_ns: u64,
-    /// Its processes; only in a list.
+    /// The group's PIDs. Filled only in the reply to a list request.
     #[serde(default)]
     pub processes: Vec<i32>,
-    /// It has said that it is ready, or nobody waits for that. An older monitor does not tell.
+    /// Whether the group has reported readiness, or need not. `None` from an older monitor.
     #[serde(default)]
     pub is_ready: Option<bool>,
-    /// None of its code runs, and no client reaches it. An older monitor does not tell.
+    /// Whether none of the group's code runs and no client can reach it. `None` from an older
+    /// monitor.
     #[serde(default)]
     pub is_silent: Option<bool>,
-    /// How far it is, in its own words.
+    /// The group's latest status text.
     #[serde(default)]
     pub said: Option<String>,
-    /// Why it has failed, or what is left of it.
+    /// Why the group failed, or what is left of it.
     #[serde(default)]
     pub why: Option<String>,
 }
 
-/// How far a group is.
+/// The life cycle state of a group.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Debug)]
 #[serde(tag = "is", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum State {
-    /// Its command is being started.
+    /// The command is being started.
     Starting,
-    /// It runs.
+    /// The command is running.
     Running,
-    /// It is being told to stand still: its time is over, or somebody said so.
+    /// The group is being frozen, at its deadline or on request.
     Freezing,
-    /// No thread of it can run a line of its own code. That lasts until it is thawed or killed.
+    /// No thread of the group can run user code until it is thawed or killed.
     Frozen,
-    /// It was told to end in good order.
+    /// The group has been asked to stop cleanly.
     Stopping,
-    /// It is killed, and runs no more. What is left of it hangs in the kernel.
+    /// The group has been killed and no longer runs. Any remaining processes are blocked in the
+    /// kernel.
     Killing,
-    /// Its processes are dead, and what else it has on this host is being taken away.
+    /// The processes are dead, and the resource's other state on this host is being removed.
     Clearing {
         /// The command's status; 128 + n after signal n.
         status: u8,
     },
-    /// Nothing of it is left.
+    /// Nothing of the group is left.
     Ended {
         /// The command's status; 128 + n after signal n.
         status: u8,
     },
-    /// It never ran.
+    /// The command never ran.
     NotStarted {
-        /// The system's error number; ECANCELED when its time was over.
+        /// The system's error number; ECANCELED if the deadline had expired.
         errno: i32,
     },
-    /// Something is left that does not go away: processes of an earlier monitor's group, or what a resource has on this host.
+    /// Something could not be removed yet: processes of an earlier monitor's group, or a resource's
+    /// state on this host.
     LeftOver,
-    /// A newer monitor knows more.
+    /// A state that only a newer monitor knows.
     #[serde(other)]
     Other,
 }
 
 impl State {
-    /// Is something of the group there, or about to be?
+    /// Returns whether any part of the group exists or is being started.
     #[must_use]
     pub fn is_there(self) -> bool {
         !matches!(self, Self::Ended { .. } | Self::NotStarted { .. })
     }
 }
 
-/// Why a monitor does not do what it was told.
+/// Why a monitor refused a request.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error, Debug)]
 #[serde(tag = "why", rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -273,28 +281,28 @@ pub enum Refusal {
     /// There is no such group, or nothing is left of it.
     #[error("no such group runs")]
     NotThere,
-    /// Something of that name is there: its assignment, when this monitor has started it.
+    /// A group with that name still exists.
     #[error("the group is there already{}", .assignment.as_ref().map(|name| format!(", under assignment {name}")).unwrap_or_default())]
     IsThere {
-        /// Under which it was started.
+        /// The existing group's assignment, if this monitor started it.
         assignment: Option<String>,
     },
-    /// The point up to which it may run has passed.
+    /// The requested deadline has already passed.
     #[error("its time is over")]
     Late,
-    /// There are as many groups as a monitor keeps.
+    /// The monitor has reached its limit of groups.
     #[error("a monitor keeps no more groups than it has")]
     TooMany,
-    /// The request itself is wrong.
+    /// The request is invalid.
     #[error("{what}")]
     Malformed {
         /// What is wrong.
         what: String,
     },
-    /// The system refuses.
+    /// A system call failed.
     #[error("the system refuses: {}", std::io::Error::from_raw_os_error(*.errno))]
     System {
-        /// Its error number.
+        /// The error number.
         errno: i32,
     },
     /// A newer monitor's reason.

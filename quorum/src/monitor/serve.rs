@@ -28,39 +28,42 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-/// So many services speak to a monitor at once: one, the one before it, and somebody who looks.
+/// Maximum number of concurrent clients, such as the service, its predecessor and an inspecting
+/// tool.
 const CLIENTS_MAX: usize = 8;
 
-/// So many groups. Those that have ended are remembered as long as there is room.
+/// Maximum number of groups. Those that have exited are remembered while there is room.
 const GROUPS_MAX: usize = 1024;
 
-/// A monitor that keeps nothing, and to which nobody speaks for this long, ends.
+/// A monitor without groups or clients exits after this time.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// The resources of a group are silenced when all of it stands still, but no later than this.
+/// How long silencing a resource waits for the rest of its cluster group to freeze.
 const OTHERS_MAX: Duration = Duration::from_millis(50);
 
-/// From one look at the others to the next.
+/// Interval at which a waiting hook rechecks the sibling resources.
 const OTHERS_AGAIN: Duration = Duration::from_millis(1);
 
-/// At TERM everything stops, and has so long for that: the machine shuts down, and its own patience is not longer.
+/// Grace period for stopping all groups after SIGTERM. A machine that shuts down waits no longer.
 const TERM_GRACE: Duration = Duration::from_secs(20);
 
-/// What was killed and is there after this time hangs in the kernel. Nobody waits for that at the end.
+/// A killed process that outlasts this time is stuck in the kernel, and the shutdown does not wait
+/// for it.
 const KILLED_WITHIN: Duration = Duration::from_secs(5);
 
-/// What a monitor is told at its start.
+/// A monitor's startup settings.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Settings {
-    /// Where services find it. The directory is there, on a file system that a reboot empties.
+    /// The socket to listen on. Its directory must exist, on a file system that a reboot empties.
     pub socket: PathBuf,
-    /// Give each group a control group, where the host allows it. Without one it is frozen by signals.
+    /// Whether to give each group a cgroup, if the host allows it. Otherwise groups are frozen by
+    /// signals.
     pub with_cgroups: bool,
 }
 
 impl Settings {
-    /// At this socket, with control groups.
+    /// Returns the settings for `socket`, with cgroups enabled.
     #[must_use]
     pub fn new(socket: PathBuf) -> Self {
         Self {
@@ -70,61 +73,62 @@ impl Settings {
     }
 }
 
-/// A monitor: a process that does nothing else.
+/// The monitor, which needs a dedicated process.
 pub struct Monitor {
     places: Places,
     listener: UnixListener,
     timer: TimerFd,
-    /// Up to which all groups may run.
+    /// The shared deadline of all groups.
     deadline: Deadline,
     clients: Vec<Connection>,
     groups: BTreeMap<String, Entry>,
-    /// So many there have been.
+    /// The number of entries created so far.
     count: u64,
     fates: Receiver<(u64, Heard)>,
     fates_in: Sender<(u64, Heard)>,
-    /// Written to when there is a fate.
+    /// Readable when a thread has sent an event.
     bell: UnixStream,
     bell_in: UnixStream,
     idle_since: Option<Instant>,
-    /// Nothing is done for the time alone before this.
+    /// The earliest time at which a timer may wake the loop.
     rests_until: Instant,
-    /// Readable once TERM has come.
+    /// Readable once SIGTERM has arrived.
     term: UnixStream,
-    /// Everything is to stop.
+    /// The shutdown in progress, if any.
     farewell: Option<Farewell>,
-    /// It was told to end.
+    /// Whether the main loop must exit.
     is_over: bool,
 }
 
-/// The end of all groups.
+/// A shutdown of all groups.
 #[derive(Clone, Copy)]
 struct Farewell {
-    /// Each has so long for a stop in good order.
+    /// How long each group has to stop cleanly.
     grace: Duration,
-    /// The monitor ends then at the latest.
+    /// When the monitor exits at the latest.
     until: Instant,
 }
 
-/// What threads tell of a group.
+/// An event about a group from another thread.
 enum Heard {
     Fate(Fate),
     Cared(Wish, Outcome),
 }
 
 impl Monitor {
-    /// Listens. From then on TERM ends everything that it keeps, in good order, and then this process: once in a process.
+    /// Starts listening. From then on, SIGTERM stops all groups cleanly and then this process. Can
+    /// be called only once per process.
     ///
     /// # Errors
-    /// When another monitor has the socket, or the system refuses what one needs.
+    /// Fails if another monitor has the socket, or the system denies a needed resource.
     pub fn new(settings: &Settings) -> io::Result<Self> {
         nix::sys::prctl::set_name(c"grp-monitor")?;
-        // Each group takes four.
+        // Each group needs four descriptors.
         open_many_files();
         let (places, listener) = Places::take(&settings.socket, settings.with_cgroups)?;
         let term = hear_term()?;
         term.set_nonblocking(true)?;
-        // Whoever started it may have blocked that.
+        // The parent may have blocked SIGTERM.
         SigSet::from(Signal::SIGTERM).thread_unblock()?;
         let (bell, bell_in) = UnixStream::pair()?;
         bell.set_nonblocking(true)?;
@@ -152,7 +156,7 @@ impl Monitor {
         Ok(monitor)
     }
 
-    /// Ends what an earlier monitor has left.
+    /// Adds entries for the leftovers of an earlier monitor, so that they are killed.
     fn take_over(&mut self) -> io::Result<()> {
         for (name, note) in self.places.left() {
             self.count += 1;
@@ -163,12 +167,12 @@ impl Monitor {
         Ok(())
     }
 
-    /// What a thread calls to tell of this group.
+    /// Returns the callback with which threads report events for entry `number`.
     fn tell(&self, number: u64) -> io::Result<impl Fn(Heard) + Send + Sync + use<>> {
         let (fates, bell) = (self.fates_in.clone(), self.bell_in.try_clone()?);
         Ok(move |heard| {
             let _monitor_is_over = fates.send((number, heard));
-            // A full bell rings already.
+            // If the socket is full, a wake-up is already pending.
             let _full = (&bell).write(&[0]);
         })
     }
@@ -180,25 +184,26 @@ impl Monitor {
         }))
     }
 
-    /// Keeps groups until there are none, and nobody has spoken to it for a minute.
+    /// Supervises groups until the monitor has had neither groups nor clients for a minute.
     ///
     /// # Errors
-    /// When waiting fails. The keepers end their groups then.
+    /// Fails if waiting fails. The keepers then terminate their groups.
     pub fn run(mut self) -> io::Result<()> {
         end_with_any_thread();
-        // Best effort: what is late is frozen by its keeper as well.
+        // Raise the priority (best effort). If the monitor is late, the keepers still freeze their
+        // groups.
         let _as_it_is = make_thread_preferred();
         while !self.is_over && !self.is_idle(now()) {
             self.wait()?;
             self.look_at_deadline();
-            // A prolongation that has come in time counts, however late this process runs.
+            // An extension that arrived in time counts, however late this process is scheduled.
             self.hear_clients();
             self.hear_threads();
             let at = now();
             self.act_on_time(at);
             self.care(now());
             self.say_farewell(now());
-            // What it has just told to stand still needs the processors at least as long as it did.
+            // Processes need CPU time to freeze, so pause at least as long as this pass took.
             let done = now();
             self.rests_until = done + done.saturating_since(at);
         }
@@ -206,7 +211,8 @@ impl Monitor {
         Ok(())
     }
 
-    /// A service that prolongs all groups wakes nobody. The keepers look for themselves.
+    /// Applies the shared deadline, whose extension wakes no process. The keepers read it
+    /// themselves.
     fn look_at_deadline(&mut self) {
         if let Some(until) = self.deadline.get() {
             for entry in self.groups.values_mut() {
@@ -279,7 +285,7 @@ impl Monitor {
                 match self.answer(&line) {
                     Ok(None) => {}
                     Ok(Some(answer)) => self.clients[index].say(&answer),
-                    // Not our service, or a broken one.
+                    // The client is broken, or is not our service.
                     Err(_) => self.clients[index].is_over = true,
                 }
             }
@@ -352,7 +358,7 @@ impl Monitor {
                 self.end_all(at, Duration::from_nanos(grace_ns));
                 Ok(())
             }
-            // The one is answered with more than that it is done, the other wants nothing else.
+            // `List` has been handled by the caller, and `Knock` needs only a reply.
             MonitorOrder::List | MonitorOrder::Knock => Ok(()),
         }
     }
@@ -383,13 +389,13 @@ impl Monitor {
         Ok(())
     }
 
-    /// From now on everything stops. Who says it first decides how long that may take.
+    /// Begins the shutdown. The first request determines the grace period.
     fn end_all(&mut self, at: Instant, grace: Duration) {
         let until = at + grace + KILLED_WITHIN;
         self.farewell.get_or_insert(Farewell { grace, until });
     }
 
-    /// Stops what is to end next, and ends when nothing is left.
+    /// During a shutdown, stops the next groups in order, and ends the loop when none is left.
     fn say_farewell(&mut self, at: Instant) {
         if (&self.term).read(&mut [0]).is_ok() {
             self.end_all(at, TERM_GRACE);
@@ -413,7 +419,7 @@ impl Monitor {
         }
     }
 
-    /// Forgets what has ended first. Is there anything that has?
+    /// Drops the oldest entry whose group has exited. Returns whether there was one.
     fn forget_one(&mut self) -> bool {
         let ended = self.groups.iter();
         let ended = ended.filter(|(_, entry)| !entry.group.state.is_there());
@@ -422,7 +428,7 @@ impl Monitor {
         first.is_some_and(|name| self.groups.remove(&name).is_some())
     }
 
-    /// Does something to a group, and tells everybody if that changed it.
+    /// Applies `act` to a group, and notifies all clients of any change.
     fn change(
         &mut self,
         name: &str,
@@ -445,7 +451,7 @@ impl Monitor {
         result
     }
 
-    /// This group and those beside it go on, if they were to, and none of them has yet to be restored.
+    /// Carries out the pending thaws of this group and its siblings, once all are restored.
     fn go_on(&mut self, name: &str) {
         let Some(one) = self.groups.get(name) else {
             return;
@@ -463,7 +469,7 @@ impl Monitor {
         }
     }
 
-    /// Begins what is to be done for resources now.
+    /// Starts the resource hooks that are due.
     fn care(&mut self, at: Instant) {
         let names: Vec<String> = self.groups.keys().cloned().collect();
         for name in names {
@@ -478,7 +484,7 @@ impl Monitor {
             let _there = self.change(&name, |entry, _| {
                 let comes_back = wish == Wish::Restore;
                 if comes_back && entry.is_late(at) {
-                    // The next grant that lets its group go on begins anew.
+                    // The next grant that thaws the group starts the restore again.
                     entry.stay(at);
                 } else if comes_back && waits {
                     entry.wait_to_come_back(at, at + OTHERS_AGAIN);
@@ -492,7 +498,8 @@ impl Monitor {
         }
     }
 
-    /// Is it another's turn to come back? What runs as soon as it is back must have its disk.
+    /// Returns whether a sibling must be restored first. A resource that runs as soon as it is
+    /// restored needs its disk.
     fn comes_back_later(&self, name: &str) -> bool {
         let one = &self.groups[name];
         let mut others = self.groups.values();
@@ -500,19 +507,20 @@ impl Monitor {
             .any(|other| other.turn() < one.turn() && other.group.is_away() && other.is_beside(one))
     }
 
-    /// This one of a group that stood still cannot come back: none of the others goes on.
+    /// Kills all resources of a frozen cluster group because `name` cannot be restored.
     fn end_those_beside(&mut self, at: Instant, name: &str) {
         let one = &self.groups[name];
         let why = one.why_not_back();
         let beside = self.groups.iter().filter(|(_, entry)| entry.is_beside(one));
         let beside: Vec<String> = beside.map(|(name, _)| name.clone()).collect();
         for name in beside {
-            // What has ended by itself is fine.
+            // The sibling may have exited already.
             let _not_there = self.change(&name, |entry, _| entry.end_with(at, &why));
         }
     }
 
-    /// Does code of its group run that is about to stand still as well?
+    /// Returns whether silencing should wait for a sibling that is still running and about to
+    /// freeze.
     fn waits_for_others(&self, at: Instant, name: &str) -> bool {
         let one = &self.groups[name];
         let mut others = self.groups.values();
@@ -537,7 +545,7 @@ impl Monitor {
             let _gone = self.change(&name, |entry, _| {
                 match heard {
                     Heard::Fate(fate) => {
-                        // What it has said last comes before its end.
+                        // Process the group's last notifications before its exit.
                         entry.hear(at);
                         entry.group.hear(at, fate);
                     }
@@ -563,7 +571,7 @@ impl Monitor {
         }
     }
 
-    /// Everything that is known.
+    /// Returns the status of all known groups.
     fn list(&self) -> Vec<Status> {
         let entries = self.groups.iter();
         entries
@@ -575,7 +583,7 @@ impl Monitor {
     }
 }
 
-/// Enough of a request to answer it.
+/// The part of a request that is needed to reply to it.
 #[derive(serde::Deserialize)]
 struct Numbered {
     id: Option<u64>,

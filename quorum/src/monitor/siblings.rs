@@ -1,8 +1,9 @@
-//! The monitors of one host: a common one, and others whose sockets stand beside its own, `monitor.sock` and `monitor-….sock`.
+//! Finds a host's monitors: the common one at `monitor.sock`, and others at `monitor-….sock` in the
+//! same directory.
 
 use std::path::{Path, PathBuf};
 
-/// The socket of the common monitor, and that of each other one which has left a socket there.
+/// Returns the common monitor's socket and those of all other monitors next to it.
 #[must_use]
 pub fn siblings(common: &Path) -> Vec<PathBuf> {
     let stem = common.file_stem().unwrap_or_default().to_string_lossy();

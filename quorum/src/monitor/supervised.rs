@@ -1,17 +1,18 @@
-//! What a monitor knows about the processes of one resource, and what it has to do about it and when: a value without a clock.
+//! The monitor's pure state machine for the processes of one resource.
 //!
 //! ```text
-//!   Running ──deadline──► Freezing ──all stand──► (silence) ──► Frozen ──thaw──► (restore) ──► Running
+//!   Running ──deadline──► Freezing ──► (silence) ──► Frozen ──thaw──► (restore) ──► Running
 //!      └─────────────────── Killing ──all dead──► Clearing ──(clear)──► Ended
-//!                               ▲                     └──► LeftOver, until that works
+//!                               ▲                     └──► LeftOver, until clear succeeds
 //!  Starting ──deadline, freeze──┘
 //! ```
 //!
-//! What has not begun is killed at its deadline. A command that stood still before its first instruction would keep its
-//! keeper waiting for that one, deaf to the thaw.
+//! A command that has not started by its deadline is killed. If it were frozen before its first
+//! instruction, its keeper would keep waiting for it and miss the thaw.
 //!
-//! What stands in brackets is done for a resource that is more than its processes, such as an address. One that cannot be
-//! silenced in time is ended. When one cannot be restored, all that stand still with it are ended as they stand.
+//! The steps in parentheses apply to a resource that is more than its processes, such as an
+//! address. A resource that cannot be silenced in time is killed. If one cannot be restored, all
+//! that were frozen with it are killed without being thawed.
 
 use super::care::{Care, Wish};
 use super::protocol::{Refusal, State};
@@ -19,63 +20,64 @@ use crate::keeper::{Fate, Report};
 use quorum_core::Instant;
 use std::time::Duration;
 
-/// A group that nobody with a right thaws or kills is killed after this time.
+/// A frozen group is killed after this time, unless a service thaws or kills it first.
 const FROZEN_MAX: Duration = Duration::from_secs(10 * 60);
 
-/// A keeper that was told to kill its group and says nothing for this long is killed itself.
+/// A keeper that does not respond to a kill order within this time is killed itself.
 const KEEPER_LATE: Duration = Duration::from_secs(1);
 
-/// Its keeper freezes it as well, and says so. When that has not come after this time the monitor looks for itself…
+/// How long the monitor waits for the keeper to report a freeze before it checks again itself.
 const KEEPER_FREEZES: Duration = Duration::from_millis(10);
 
-/// …and again so often.
+/// Interval between the monitor's later freezing passes.
 const FREEZE_AGAIN: Duration = Duration::from_millis(1);
 
-/// To silence a resource, or to restore it, takes milliseconds. What takes so long does not work.
+/// Timeout for silencing or restoring a resource, which normally takes milliseconds.
 const CARE_MAX: Duration = Duration::from_secs(1);
 
-/// What is there so long after the last process is left over. Before that others of its group may hold it still.
+/// Time after the last process's exit at which an uncleared resource counts as left over. Until
+/// then, its siblings may still be using it.
 const CLEAR_MAX: Duration = Duration::from_secs(2);
 
-/// From one look at what an earlier monitor has left to the next.
+/// Interval between attempts to kill the leftovers of an earlier monitor.
 const BURY_AGAIN: Duration = Duration::from_millis(10);
 
 /// The status of a command that was killed.
 const KILLED: u8 = 128 + 9;
 
-/// How far one group is, as its monitor sees it.
+/// The state of one group in the monitor.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Supervised {
     pub(super) assignment: String,
     pub(super) until: Instant,
     pub(super) state: State,
-    /// Something is to be done then, beside what the deadline brings.
+    /// When the next action is due, apart from the deadline.
     due: Option<Instant>,
-    /// All of it stands still, and only clients have yet to be kept away.
+    /// All processes are frozen, but the resource has not been silenced yet.
     is_still: bool,
-    /// Its processes were told to stand still from here.
+    /// The monitor itself has begun freezing the processes.
     is_told: bool,
-    /// For a resource that is more than its processes.
+    /// The hooks of a resource that is more than its processes.
     pub(super) care: Option<Care>,
-    /// The status of its command, when that has ended.
+    /// The command's exit status, once it has exited.
     status: Option<u8>,
 }
 
-/// What is to be done now.
+/// An action that the monitor must perform now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Act {
-    /// Tell the processes to stand still, from here: the keeper may hang.
+    /// Freeze the processes directly, since the keeper may hang.
     Freeze,
-    /// Tell the keeper to kill them.
+    /// Order the keeper to kill the processes.
     Kill,
-    /// Kill the keeper, and them with it.
+    /// Kill the keeper, and the processes with it.
     KillKeeper,
-    /// End what an earlier monitor has left.
+    /// Kill the leftovers of an earlier monitor.
     Bury,
 }
 
 impl Supervised {
-    /// It is being started.
+    /// Creates the state of a group that is being started.
     pub(super) fn new(assignment: String, until: Instant, care: Option<Care>) -> Self {
         Self {
             assignment,
@@ -89,7 +91,7 @@ impl Supervised {
         }
     }
 
-    /// An earlier monitor has left it.
+    /// Creates the state of a group left by an earlier monitor.
     pub(super) fn left(assignment: String, at: Instant, care: Option<Care>) -> Self {
         Self {
             state: State::LeftOver,
@@ -98,7 +100,8 @@ impl Supervised {
         }
     }
 
-    /// It may run until then. What stands still is not moved by it.
+    /// Extends the deadline of a running group, and returns whether it did. A frozen group is not
+    /// affected.
     pub(super) fn prolong(&mut self, until: Instant) -> bool {
         let moves = matches!(
             self.state,
@@ -110,7 +113,7 @@ impl Supervised {
         moves
     }
 
-    /// It is to stand still.
+    /// Requests a freeze.
     pub(super) fn freeze(&mut self, at: Instant) -> Result<(), Refusal> {
         match self.state {
             State::Starting => {
@@ -130,7 +133,7 @@ impl Supervised {
         }
     }
 
-    /// It may go on, until then. It does when its keeper says so.
+    /// Requests a thaw with a new deadline. The group counts as running once its keeper confirms.
     pub(super) fn thaw(&mut self, at: Instant, until: Instant) -> Result<(), Refusal> {
         if until <= at {
             return Err(Refusal::Late);
@@ -138,7 +141,7 @@ impl Supervised {
         match self.state {
             State::Freezing | State::Frozen => {
                 self.until = self.until.max(until);
-                // From here on only the keeper moves it.
+                // Stop freezing from the monitor; only the keeper acts on the processes now.
                 self.state = State::Frozen;
                 self.due = Some(at + FROZEN_MAX);
                 if let Some(care) = &mut self.care {
@@ -158,7 +161,7 @@ impl Supervised {
         }
     }
 
-    /// It is to end in good order; what stands still is killed.
+    /// Requests a clean stop. A frozen group is killed instead.
     pub(super) fn stop(&mut self, at: Instant) -> Result<(), Refusal> {
         match self.state {
             State::Starting | State::Running => {
@@ -177,7 +180,7 @@ impl Supervised {
         }
     }
 
-    /// It is to die.
+    /// Requests a kill.
     pub(super) fn kill(&mut self, at: Instant) -> Result<(), Refusal> {
         if !self.state.is_there() {
             return Err(Refusal::NotThere);
@@ -196,7 +199,7 @@ impl Supervised {
         Ok(())
     }
 
-    /// Its keeper says something, or is dead; has its state changed?
+    /// Handles a report from the keeper, or its death. Returns whether the state changed.
     pub(super) fn hear(&mut self, at: Instant, fate: Fate) -> bool {
         let before = self.state;
         match fate {
@@ -209,7 +212,8 @@ impl Supervised {
                 self.is_told = false;
                 self.due = None;
             }
-            // It is at work; what does not die now hangs in the kernel, and would not die with its keeper either.
+            // The keeper is responsive. A process that survives is stuck in the kernel, and killing
+            // the keeper would not help.
             Fate::Told(Report::Killing { .. }) => {
                 self.state = State::Killing;
                 self.due = None;
@@ -217,14 +221,14 @@ impl Supervised {
             }
             Fate::Told(Report::Ended { status }) => self.is_dead(at, status),
             Fate::Told(Report::NotStarted { errno }) => self.is_over(State::NotStarted { errno }),
-            // As the kernel did to the command itself.
+            // The kernel killed the command together with its keeper.
             Fate::KeeperDied => self.is_dead(at, KILLED),
             Fate::Told(_) => {}
         }
         self.state != before
     }
 
-    /// All of it stands still, as the keeper or the monitor saw.
+    /// Records that the keeper or the monitor has found all processes frozen.
     pub(super) fn stands(&mut self, at: Instant) {
         if matches!(
             self.state,
@@ -240,13 +244,13 @@ impl Supervised {
         }
     }
 
-    /// Clients are not to reach it any more. Does that take anything?
+    /// Requests that the resource be silenced. Returns whether that was necessary.
     fn hide(&mut self, at: Instant) -> bool {
         let reached = self.care.as_mut().filter(|care| !care.is_hidden);
         reached.map(|care| care.want(at, Wish::Silence)).is_some()
     }
 
-    /// Does some of its code run, as far as anybody knows?
+    /// Returns whether any of the group's code may be running.
     pub(super) fn moves(&self) -> bool {
         let moves = matches!(
             self.state,
@@ -255,24 +259,24 @@ impl Supervised {
         moves && !self.is_still
     }
 
-    /// How long it has stood still while clients reach it.
+    /// Returns how long the group has been frozen without being silenced.
     pub(super) fn stood_for(&self, at: Instant) -> Duration {
         let left = self.due.filter(|_| self.is_still);
         CARE_MAX.saturating_sub(left.map_or(Duration::ZERO, |due| due.saturating_since(at)))
     }
 
-    /// None of its code runs, and no client reaches it.
+    /// Returns whether none of the group's code runs and no client can reach it.
     pub(super) fn is_silent(&self) -> bool {
         let reached = self.care.as_ref().is_some_and(|care| !care.is_hidden);
         !self.state.is_there() || !self.moves() && !reached
     }
 
-    /// Others of its group come back before it.
+    /// Restarts the restore timeout while siblings are restored first.
     pub(super) fn waits_to_come_back(&mut self, at: Instant) {
         self.due = Some(at + CARE_MAX);
     }
 
-    /// The time until which it was to go on is over, and it has not come back yet.
+    /// Cancels a restore that had not begun by the thaw's deadline.
     pub(super) fn stays(&mut self, at: Instant) {
         if let Some(care) = &mut self.care {
             care.stay_hidden();
@@ -280,7 +284,8 @@ impl Supervised {
         self.due = Some(at + FROZEN_MAX);
     }
 
-    /// Does it stand still, or is it about to, so that clients do not reach all of its group?
+    /// Returns whether the resource is freezing, or frozen and not yet restored, so that its
+    /// cluster group is not fully reachable.
     pub(super) fn is_away(&self) -> bool {
         let care = self.care.as_ref();
         care.is_some_and(|care| match self.state {
@@ -298,7 +303,7 @@ impl Supervised {
         })
     }
 
-    /// What was done for its resource, or does not work. Can it not come back?
+    /// Handles a hook's result. Returns `true` if the resource cannot be restored.
     pub(super) fn cared(&mut self, at: Instant, wish: Wish, works: bool) -> bool {
         let care = self.care.as_mut();
         if !care.is_some_and(|care| care.hear(at, wish, works)) {
@@ -310,7 +315,8 @@ impl Supervised {
                 self.state = State::Frozen;
                 self.due = Some(at + FROZEN_MAX);
             }
-            // When its keeper finds the thaw too late, it is silenced again.
+            // If the thaw reaches the keeper too late, the resource is silenced again at the
+            // deadline.
             Wish::Restore if works => self.due = Some(self.until),
             Wish::Restore => self.due = Some(at),
             Wish::Clear if works => {
@@ -329,14 +335,14 @@ impl Supervised {
         }
     }
 
-    /// None of its processes is left.
+    /// Handles the exit of the group's last process.
     fn is_dead(&mut self, at: Instant, status: u8) {
         self.is_still = false;
         self.status = Some(status);
         if self.care.is_none() {
             return self.is_over(State::Ended { status });
         }
-        // What takes long to be taken away must not be reached meanwhile.
+        // Silence first, so that clients cannot reach the resource during a slow clean-up.
         if !self.hide(at) {
             self.clear(at);
         }
@@ -346,7 +352,7 @@ impl Supervised {
         }
     }
 
-    /// Something of an earlier monitor's group lives, or nothing does.
+    /// Handles the result of an attempt to kill an earlier monitor's group.
     pub(super) fn buried(&mut self, at: Instant, is_dead: bool) {
         if is_dead {
             self.is_dead(at, KILLED);
@@ -360,7 +366,7 @@ impl Supervised {
         self.due = None;
     }
 
-    /// What the time brings.
+    /// Returns the action that is due at `at`, if any.
     pub(super) fn act(&mut self, at: Instant) -> Option<Act> {
         if self.next_deadline().is_none_or(|due| at < due) {
             return None;
@@ -383,7 +389,7 @@ impl Supervised {
                 Some(Act::Freeze)
             }
             State::Frozen if !self.is_silent() => {
-                // Its thaw came too late.
+                // The thaw came too late.
                 self.is_still = self.hide(at);
                 self.state = State::Freezing;
                 self.due = Some(at + CARE_MAX);
@@ -412,7 +418,7 @@ impl Supervised {
         }
     }
 
-    /// When the time brings something.
+    /// Returns when the next action is due.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         match self.state {
             State::Starting | State::Running | State::Stopping => Some(self.until),
@@ -449,7 +455,7 @@ mod tests {
         running_with(None)
     }
 
-    /// What is to be done for the resource now is done, or does not work.
+    /// Completes the hook that is due with the given result, and returns it.
     fn care(group: &mut Supervised, now: u64, works: bool) -> Option<Wish> {
         let wish = group.care.as_ref()?.next(at(now))?;
         group.care.as_mut()?.begin();
@@ -524,7 +530,7 @@ mod tests {
         assert_eq!((group.state, group.is_silent()), (State::Frozen, true));
         assert_eq!(group.thaw(at(300), at(400)), Ok(()));
         assert_eq!(care(&mut group, 300, true), Some(Wish::Restore));
-        // Its keeper finds that too late, and says nothing.
+        // The thaw reaches the keeper too late, so it reports nothing.
         assert_eq!(group.act(at(400)), None);
         assert_eq!(care(&mut group, 400, true), Some(Wish::Silence));
         assert_eq!((group.state, group.is_silent()), (State::Frozen, true));

@@ -1,17 +1,18 @@
-//! The journal: what has happened on this node and in its cluster, a line each, for people who ask later.
+//! The journal: one line for each event on this node and in its cluster, for operators to read
+//! later.
 //!
 //! ```text
-//!   tell(happening) ──► the last ones in memory ──thread──► events, events.last    JSON Lines, 4 MiB each
-//!                              │                                   │
+//!   tell(happening) ──► recent events in memory ──thread──► events, events.last
+//!                              │                            (JSON Lines, 4 MiB each)
 //!   reader(after number) ◄─────┴───────────────────────────────────┘
 //! ```
 //!
-//! Events are numbered without a gap, over all starts of the service, so that whoever was cut off goes on behind the
-//! last number that it has. Nothing is decided by what stands here.
+//! Events are numbered consecutively across restarts of the service, so a disconnected reader can
+//! resume after the last number it received. No decision depends on the journal.
 //!
 //! Invariants:
-//! * to tell waits for no disk, and a full one stops nothing;
-//! * files, memory and lines are bounded; the oldest events go first.
+//! * logging an event never waits for the disk, and a full disk stops nothing;
+//! * files, memory and lines are bounded; the oldest events are dropped first.
 
 pub use super::documents::Event;
 
@@ -27,22 +28,22 @@ use std::time::{Duration, Instant};
 use time::OffsetDateTime;
 use time::macros::format_description;
 
-/// The name of the file that is written.
+/// The name of the current journal file.
 const FILE: &str = "events";
 
-/// A longer file takes the place of the one before it.
+/// Size above which the file is rotated, replacing the previous one.
 const FILE_BYTES: u64 = 4 * 1024 * 1024;
 
-/// Events in memory, for readers who follow.
+/// Number of events kept in memory for readers that follow the journal.
 const RECENT_MAX: usize = 1024;
 
-/// Events in memory while the disk hangs.
+/// Maximum number of events in memory while the disk hangs.
 const UNWRITTEN_MAX: usize = 8 * RECENT_MAX;
 
-/// Events that are written at once, so that no file grows far beyond its bound.
+/// Maximum number of events per write, so that no file grows far beyond its limit.
 const BATCH_MAX: usize = 64;
 
-/// A longer line loses its details, and then the end of its text.
+/// Maximum line length. A longer event loses its details and the end of its text.
 const LINE_BYTES_MAX: usize = 16 * 1024;
 
 impl Event {
@@ -59,7 +60,7 @@ impl Event {
     }
 }
 
-/// What somebody has to tell.
+/// An event to be logged.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Happening {
     /// See [`Event::kind`].
@@ -72,7 +73,8 @@ pub struct Happening {
     pub details: Map<String, Value>,
 }
 
-/// A node's journal. Clones are the same one; it ends, with everything written, when the last of them is dropped.
+/// A node's journal. Clones share one journal, which is flushed and closed when the last clone is
+/// dropped.
 #[derive(Clone, Debug)]
 pub struct Journal {
     shared: Arc<Shared>,
@@ -96,7 +98,7 @@ struct State {
 }
 
 impl State {
-    /// Makes room: what is in the files goes first.
+    /// Drops old events from memory, starting with those already written to the files.
     fn forget(&mut self) {
         while self.recent.len() > RECENT_MAX {
             let is_written = |event: &Arc<Event>| event.number <= self.written;
@@ -109,10 +111,11 @@ impl State {
 }
 
 impl Journal {
-    /// Goes on with the journal in this folder.
+    /// Opens the journal in this directory and continues it.
     ///
     /// # Errors
-    /// When the OS has no thread to give. A journal that cannot be read begins anew, and its file is set aside.
+    /// When the thread cannot be spawned. An unreadable journal is not an error: its file is set
+    /// aside and a new one is started.
     pub fn open(folder: &Path) -> io::Result<Self> {
         let (last, trouble) = match prepare(folder) {
             Ok(last) => (last, None),
@@ -142,7 +145,7 @@ impl Journal {
         })
     }
 
-    /// Tells what has happened, and gives its number. It waits for nothing.
+    /// Logs an event and returns its number, without blocking.
     pub fn tell(&self, happening: Happening) -> u64 {
         let mut state = self.shared.state();
         state.last += 1;
@@ -162,8 +165,8 @@ impl Journal {
         number
     }
 
-    /// Reads what comes behind this number; all there is for 0. A number that this journal has not reached is another
-    /// journal's, and all there is comes, too.
+    /// Returns a reader of the events after this number, or of all events for 0. A number that this
+    /// journal has not reached comes from another journal, and also selects all events.
     #[must_use]
     pub fn reader(&self, after: u64) -> Reader {
         let after = Some(after).filter(|after| *after <= self.shared.state().last);
@@ -174,7 +177,7 @@ impl Journal {
         }
     }
 
-    /// Reads what is told from now on.
+    /// Returns a reader of the events that are logged from now on.
     #[must_use]
     pub fn news(&self) -> Reader {
         let after = self.shared.state().last;
@@ -187,14 +190,14 @@ impl Journal {
         self.shared.state().last
     }
 
-    /// Why the last events are in memory only, while that is so.
+    /// Returns the error that currently keeps recent events from being written to disk, if any.
     #[must_use]
     pub fn trouble(&self) -> Option<String> {
         self.shared.state().trouble.clone()
     }
 }
 
-/// Ends the thread with the last handle.
+/// Stops the writer thread when the last handle is dropped.
 #[derive(Debug)]
 struct Clerk {
     shared: Arc<Shared>,
@@ -206,7 +209,7 @@ impl Drop for Clerk {
         self.shared.state().has_ended = true;
         self.shared.news.notify_all();
         if let Some(thread) = self.thread.take() {
-            // Its panic was printed, and has nobody else to tell.
+            // A panic has already been printed, and there is nowhere else to report it.
             drop(thread.join());
         }
     }
@@ -217,12 +220,12 @@ impl Drop for Clerk {
 pub struct Reader {
     shared: Arc<Shared>,
     after: u64,
-    /// Events from the files, which memory does not have any more.
+    /// Events read from the files because they are no longer in memory.
     old: VecDeque<Event>,
 }
 
 impl Reader {
-    /// The next event; none when there is none within this time, or the journal has ended.
+    /// Returns the next event, or `None` if none arrives in time or the journal is closed.
     pub fn next(&mut self, within: Duration) -> Option<Event> {
         let until = Instant::now() + within;
         loop {
@@ -256,7 +259,7 @@ impl Reader {
         }
     }
 
-    /// Fetches what the files have, up to the first event that is in memory.
+    /// Loads events from the files, up to the first event that is in memory.
     fn read_files(&mut self, first: u64) {
         // The newer file comes first, so that a rotation between the two reads hides no event. An
         // unreadable file shows as a gap in the numbers.
@@ -278,7 +281,7 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes events until the journal ends.
+    /// Writes events until the journal is closed.
     fn write(&self, mut written: u64) {
         let mut file = None;
         loop {
@@ -309,7 +312,7 @@ impl Shared {
                 return;
             } else {
                 file = None;
-                // The next event tries again; in between it would only burn time.
+                // Retry on the next event; retrying sooner would only waste CPU time.
                 let seen = state.last;
                 let no_news = |state: &mut State| state.last == seen && !state.has_ended;
                 drop(self.news.wait_while(state, no_news));
@@ -331,7 +334,7 @@ fn append(folder: &Path, open: &mut Option<File>, events: &[Arc<Event>]) -> io::
         lines.extend(line(event)?);
     }
     if let Err(error) = file.write_all(&lines) {
-        // Half a line would spoil the one that is written when there is room again.
+        // A partial line would corrupt the line that is written once there is space again.
         file.set_len(before)?;
         return Err(error);
     }
@@ -362,7 +365,7 @@ fn last(folder: &Path) -> PathBuf {
     files::beside(&folder.join(FILE), "last")
 }
 
-/// Makes the folder and the file ready for the next line, and finds the last number.
+/// Prepares the directory and the file for appending, and returns the last event number.
 fn prepare(folder: &Path) -> io::Result<u64> {
     std::fs::create_dir_all(folder)?;
     let path = folder.join(FILE);
@@ -374,7 +377,7 @@ fn prepare(folder: &Path) -> io::Result<u64> {
         }
         Err(error) => return Err(error),
     };
-    // A crash can leave half a line; the next one begins on its own.
+    // A crash can leave a partial line. Terminate it, so that the next event starts on a new line.
     if let Some(bytes) = files::read(&path, u64::MAX - 1)?
         && bytes.last().is_some_and(|byte| *byte != b'\n')
     {
@@ -389,7 +392,7 @@ fn prepare(folder: &Path) -> io::Result<u64> {
     }
 }
 
-/// The events in a file. Lines that are none are left out.
+/// Reads the events in a file, skipping invalid lines.
 fn read(path: &Path) -> io::Result<Vec<Event>> {
     let bytes_max = FILE_BYTES + (BATCH_MAX * LINE_BYTES_MAX) as u64;
     let bytes = files::read(path, bytes_max)?.unwrap_or_default();
@@ -399,13 +402,13 @@ fn read(path: &Path) -> io::Result<Vec<Event>> {
         .collect())
 }
 
-/// The same for milliseconds since 1970.
+/// Formats milliseconds since 1970 like `format_time`.
 pub(super) fn time_text(ms: u64) -> String {
     let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000);
     time.map(text_of).unwrap_or_default()
 }
 
-/// RFC 3339 in UTC with milliseconds.
+/// Formats a time as RFC 3339 in UTC with milliseconds.
 fn text_of(time: OffsetDateTime) -> String {
     let format =
         format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");

@@ -1,4 +1,4 @@
-//! Files that are whole or not there.
+//! Atomic file operations: a file is either complete or absent.
 
 use super::random;
 use std::fs::{self, File, OpenOptions};
@@ -6,9 +6,9 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-/// Writes a file that is not there yet; one that is there stays as it is, and false comes back.
+/// Creates a file. If it already exists, leaves it unchanged and returns `false`.
 pub(super) fn create(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<bool> {
-    // Whoever else creates it at the same time has another name for its beginnings.
+    // A random suffix gives each concurrent creator its own temporary file.
     let new = beside(
         path,
         &format!("{:08x}", u32::from_be_bytes(random::bytes()?)),
@@ -22,7 +22,7 @@ pub(super) fn create(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<bool> {
     }
 }
 
-/// Writes a file in place of the one that is there. After a power cut there is one of the two.
+/// Replaces a file atomically. After a power loss, either the old or the new file exists.
 pub(super) fn replace(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<()> {
     let new = beside(path, "new");
     write_new(&new, mode, bytes)?;
@@ -30,7 +30,8 @@ pub(super) fn replace(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<()> {
     sync_folder(path)
 }
 
-/// Renames a file so that nothing reads it any more, and nothing is lost: `NAME.WHY`, or `NAME.WHY-2` and so on.
+/// Renames a file so that nothing reads it any more, and nothing is lost: `NAME.WHY`, or
+/// `NAME.WHY-2` and so on.
 pub(super) fn set_aside(path: &Path, why: &str) -> io::Result<PathBuf> {
     for number in 1..=u32::MAX {
         let name = match number {
@@ -46,7 +47,7 @@ pub(super) fn set_aside(path: &Path, why: &str) -> io::Result<PathBuf> {
     Err(io::ErrorKind::AlreadyExists.into())
 }
 
-/// Reads a file that has at most this many bytes; none when there is no such file.
+/// Reads a file of at most `bytes_max` bytes. Returns `None` if it does not exist.
 pub(super) fn read(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
     let file = match File::open(path) {
         Ok(file) => file,
@@ -62,7 +63,7 @@ pub(super) fn read(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
     Ok(Some(bytes))
 }
 
-/// The name with a further ending.
+/// Returns the path with an additional extension.
 pub(super) fn beside(path: &Path, ending: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".");
@@ -70,9 +71,9 @@ pub(super) fn beside(path: &Path, ending: &str) -> PathBuf {
     name.into()
 }
 
-/// Writes a file that nobody reads yet, and waits until the disk has it.
+/// Writes a file that has no readers yet, and syncs it to disk.
 pub(super) fn write_new(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<()> {
-    // Whoever left one behind may have given it other rights.
+    // A leftover file may have different permissions.
     if let Err(error) = fs::remove_file(path)
         && error.kind() != io::ErrorKind::NotFound
     {
@@ -87,7 +88,7 @@ pub(super) fn write_new(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<()> 
     file.sync_all()
 }
 
-/// Waits until the disk has the name of this file.
+/// Syncs the parent directory, to make the file's name durable.
 pub(super) fn sync_folder(path: &Path) -> io::Result<()> {
     match path.parent() {
         Some(folder) => File::open(folder)?.sync_all(),

@@ -1,15 +1,15 @@
-//! Who a node is: a key pair of its own, which the others know by its fingerprint.
+//! A node's identity: its own key pair, which other nodes recognize by its fingerprint.
 //!
 //! ```text
 //!   /etc/qctl/node.key   PKCS #8 in PEM, mode 0600
 //! ```
 //!
-//! The certificate that TLS wants is made of the key at each start. Nothing in it is trusted but the public key: no
-//! name, no authority, no date.
+//! The certificate that TLS requires is generated from the key at each start. Only its public key
+//! is trusted; its name, issuer and dates are ignored.
 //!
 //! Invariants:
-//! * a key that is there is never overwritten, whatever is wrong with it;
-//! * a key that others may have read is refused.
+//! * an existing key is never overwritten, even if it is invalid;
+//! * a key that other users may have read is refused.
 
 use super::files;
 use super::random;
@@ -26,10 +26,11 @@ use std::str::FromStr;
 /// The name of the key's file.
 const FILE: &str = "node.key";
 
-/// A key of this kind takes some 250 bytes; whoever brings another kind may need a few more.
+/// Maximum size of the key file. A generated key takes about 250 bytes, but a user-supplied key of
+/// another type may be larger.
 const FILE_BYTES_MAX: u64 = 16 * 1024;
 
-/// What a node is known by: the SHA-256 of its public key.
+/// The SHA-256 of a node's public key, which identifies the node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Fingerprint(pub(super) [u8; 32]);
 
@@ -41,7 +42,7 @@ impl Fingerprint {
     }
 }
 
-/// As 64 hexadecimal digits.
+/// Formats the fingerprint as 64 hexadecimal digits.
 impl fmt::Display for Fingerprint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&HEXLOWER.encode(&self.0))
@@ -64,21 +65,21 @@ impl FromStr for Fingerprint {
     }
 }
 
-/// A text that is no fingerprint.
+/// The error for a string that is not a valid fingerprint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a fingerprint has 64 hexadecimal digits")]
 pub struct NotAFingerprint;
 
-/// Why a node has no identity. Nothing was changed.
+/// Why a node's identity could not be loaded or created. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum IdentityError {
     /// The key cannot be read or written.
     #[error("cannot use the node's key {}: {source}", .path.display())]
     File {
-        /// Its file.
+        /// The key file.
         path: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// The file holds no key that this program understands.
@@ -89,10 +90,10 @@ pub enum IdentityError {
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The parse error.
         why: String,
     },
-    /// Others than its owner may read the key.
+    /// The key is readable by users other than its owner.
     #[error(
         "{} can be read by others (mode {mode:04o}): if nobody has, run chmod 600 on it, else move it away and join the cluster anew",
         .path.display()
@@ -100,22 +101,22 @@ pub enum IdentityError {
     Exposed {
         /// The file.
         path: PathBuf,
-        /// Its mode.
+        /// The file's permission bits.
         mode: u32,
     },
-    /// The host has no random numbers, or the key does not sign.
+    /// The host cannot provide random numbers, or signing with the key failed.
     #[error("cannot make a key: {0}")]
     Key(String),
 }
 
-/// A node's key pair, and the certificate that shows it.
+/// A node's key pair and its self-signed certificate.
 pub struct Identity {
     key: PrivatePkcs8KeyDer<'static>,
     certificate: CertificateDer<'static>,
     fingerprint: Fingerprint,
 }
 
-/// Without the key.
+/// Omits the private key.
 impl fmt::Debug for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Identity").field(&self.fingerprint).finish()
@@ -123,10 +124,10 @@ impl fmt::Debug for Identity {
 }
 
 impl Identity {
-    /// The identity in this folder (`/etc/qctl`); it is made when there is none.
+    /// Loads the identity from this directory (`/etc/qctl`), creating it if there is none.
     ///
     /// # Errors
-    /// [`IdentityError`]; a key that is there stays as it is.
+    /// [`IdentityError`]; an existing key is left unchanged.
     pub fn open_or_make(folder: &Path) -> Result<Self, IdentityError> {
         if let Some(identity) = Self::open(folder)? {
             return Ok(identity);
@@ -140,12 +141,12 @@ impl Identity {
             .map_err(|error| IdentityError::Key(error.to_string()))?;
         std::fs::create_dir_all(folder).map_err(failed)?;
         files::create(&path, 0o600, pem(key.serialized_der()).as_bytes()).map_err(failed)?;
-        // Another process may have been faster; its key counts.
+        // Read the key back: if another process created one first, that key wins.
         let made = Self::open(folder)?;
         made.ok_or_else(|| failed(io::ErrorKind::NotFound.into()))
     }
 
-    /// The identity in this folder, if there is one.
+    /// Loads the identity from this directory, if there is one.
     ///
     /// # Errors
     /// [`IdentityError`].
@@ -188,7 +189,7 @@ impl Identity {
         })
     }
 
-    /// What the others know this node by.
+    /// Returns the fingerprint by which other nodes recognize this node.
     #[must_use]
     pub const fn fingerprint(&self) -> Fingerprint {
         self.fingerprint
@@ -203,10 +204,10 @@ impl Identity {
     }
 }
 
-/// The name in every certificate: TLS wants one, and nobody reads it.
+/// The name in every certificate. TLS requires one, but it is never checked.
 pub(super) const SERVER_NAME: &str = "qctl";
 
-/// The key as text that other tools read, too.
+/// Encodes the key as PEM, which other tools can read too.
 fn pem(key: &[u8]) -> String {
     let digits = BASE64.encode(key);
     let mut text = String::from("-----BEGIN PRIVATE KEY-----\n");

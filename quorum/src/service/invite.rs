@@ -1,16 +1,18 @@
-//! Invitations: how a new node and the cluster come to trust each other.
+//! Invitations: how a new node and the cluster establish mutual trust.
 //!
 //! ```text
-//!   qctl1_ BASE64( length, { addresses, fingerprint, secret }, checksum )      one line, for a pipe
+//!   qctl1_ BASE64( length, { addresses, fingerprint, secret }, checksum )
 //! ```
 //!
-//! The new node trusts whoever has the fingerprint; the cluster trusts whoever shows the secret. The member that made
-//! an invitation remembers a hash of its secret, in memory: a service that was started again knows none.
+//! A token is one line, so it can be piped. The new node trusts the peer whose key has the
+//! fingerprint, and the cluster trusts the peer that presents the secret. The inviting node keeps a
+//! hash of the secret in memory only, so a restart of its service invalidates all invitations.
 //!
 //! Invariants:
-//! * a secret serves one node: the first that shows it, which may show it again when it got no answer;
-//! * no secret is printed but by [`Token`]'s own `Display`, and none is kept;
-//! * a token that was cut short is told from one that was changed.
+//! * a secret admits only the first node that presents it, which may present it again if it got no
+//!   reply;
+//! * secrets are never stored, and are printed only by [`Token`]'s own `Display`;
+//! * a truncated token is distinguished from a corrupted one.
 
 use super::identity::Fingerprint;
 use super::random;
@@ -25,29 +27,31 @@ use std::str::FromStr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// What every token of this version begins with.
+/// The prefix of every token of this version.
 const MARK: &str = "qctl1_";
 
-/// The most addresses in a token.
+/// Maximum number of addresses in a token.
 const ADDRESSES_MAX: usize = 16;
 
-/// The longest token: its addresses take less than 64 bytes each.
+/// Maximum length of a token. Each address takes less than 64 bytes.
 const TOKEN_BYTES_MAX: usize = 2048;
 
-/// The most secrets that a node remembers, open ones and closed ones.
+/// Maximum number of invitations that a node remembers, including used and expired ones.
 const SECRETS_MAX: usize = 64;
 
-/// Whoever finds a token in an old file a week later has no use for it.
+/// Maximum validity of an invitation, so that a token found in an old file a week later is useless.
 const OPEN_FOR_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// A closed secret is remembered for so long, to tell "used" and "too old" from "unknown".
+/// How long an invitation is remembered after it expires, to distinguish "used" and "too old" from
+/// "unknown".
 const REMEMBERED: Duration = Duration::from_secs(24 * 3600);
 
-/// What a new node shows.
+/// The secret that a joining node presents.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Secret(pub(super) [u8; 16]);
 
-/// What a new node has to know. Its `Display` is the one line that `qctl cluster join` reads.
+/// Everything a new node needs to join. Its `Display` is the one line that `qctl cluster join`
+/// reads.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Token {
     pub(super) addresses: Vec<SocketAddr>,
@@ -55,7 +59,7 @@ pub struct Token {
     pub(super) secret: Secret,
 }
 
-/// Without the secret.
+/// Omits the secret.
 impl fmt::Debug for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Token")
@@ -65,27 +69,27 @@ impl fmt::Debug for Token {
     }
 }
 
-/// Why a text is no token.
+/// Why a string is not a valid token.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TokenError {
-    /// It does not begin like one.
+    /// The token prefix is missing.
     #[error("this is no invitation: one begins with {MARK}, and `qctl cluster invite` prints it")]
     NotAToken,
-    /// Its end is missing.
+    /// The token is truncated.
     #[error("the invitation was cut short: copy the whole line")]
     CutShort,
-    /// A character of it is another.
+    /// The token is corrupted.
     #[error("the invitation was changed on its way: copy it again")]
     Damaged,
-    /// It is whole, and this program does not understand it.
+    /// The token is intact, but this program does not understand it.
     #[error(
         "this program does not understand the invitation ({0}); is it older than the cluster's?"
     )]
     Unknown(String),
 }
 
-/// The fields of a token, as they travel.
+/// The wire format of a token's fields.
 #[derive(Encode, Decode)]
 struct Fields {
     #[n(0)]
@@ -97,13 +101,13 @@ struct Fields {
 }
 
 impl Token {
-    /// Where the new node finds the cluster.
+    /// Returns the addresses at which the new node reaches the cluster.
     #[must_use]
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
     }
 
-    /// Whom it has to find there.
+    /// Returns the fingerprint of the inviting node.
     #[must_use]
     pub const fn fingerprint(&self) -> Fingerprint {
         self.fingerprint
@@ -131,7 +135,7 @@ impl FromStr for Token {
     fn from_str(text: &str) -> Result<Self, TokenError> {
         let text = text.trim();
         let Some(digits) = text.strip_prefix(MARK) else {
-            // A line that ended within the mark.
+            // The line may have been truncated within the prefix.
             let cut = !text.is_empty() && MARK.starts_with(text);
             return Err(if cut {
                 TokenError::CutShort
@@ -142,7 +146,8 @@ impl FromStr for Token {
         if digits.len() > TOKEN_BYTES_MAX || !digits.is_ascii() {
             return Err(TokenError::Damaged);
         }
-        // Whole groups of four digits tell the length, wherever the text ends.
+        // Decode only complete groups of four digits, so that the length is readable from truncated
+        // text.
         let whole = digits.len() / 4 * 4;
         let begin = BASE64URL_NOPAD
             .decode(digits.get(..whole).unwrap_or_default().as_bytes())
@@ -185,57 +190,56 @@ impl Token {
     }
 }
 
-/// Why a secret opens nothing.
+/// Why a secret was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotInvited {
-    /// Another node has used it.
+    /// Another node has used the invitation.
     #[error(
         "another node has joined with this invitation: each one serves one node; make a new one"
     )]
     Used,
-    /// Its time is over.
+    /// The invitation has expired.
     #[error("the invitation is too old; make a new one")]
     TooOld,
-    /// This node did not make it, or made it before its service was last started.
+    /// This node did not issue the invitation, or its service has restarted since.
     #[error(
         "this node knows no such invitation (its service may have been started since); make a new one"
     )]
     Unknown,
 }
 
-/// Why no invitation was made.
+/// Why an invitation could not be created.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum InviteError {
-    /// There are too many open ones.
+    /// Too many invitations are open.
     #[error("{SECRETS_MAX} invitations are open already; wait until one is used or too old")]
     TooMany,
-    /// A token has to name where the cluster is found.
+    /// The token would have no addresses, or too many.
     #[error("an invitation has between 1 and {ADDRESSES_MAX} addresses, not {0}")]
     Addresses(usize),
-    /// It would be open for too long.
+    /// The requested validity is too long.
     #[error("an invitation is open for at most 7 days")]
     TooLong,
-    /// The OS has no random numbers.
+    /// The OS cannot provide random numbers.
     #[error("cannot make a secret: {0}")]
     Random(#[from] io::Error),
 }
 
-/// The invitations that a node has made. Clones share them.
+/// The invitations that a node has issued. Clones share them.
 #[derive(Clone, Default)]
 pub struct Invitations(Arc<Mutex<BTreeMap<[u8; 32], Invitation>>>);
 
-/// One of them.
 struct Invitation {
     open_until: Instant,
     used_by: Option<Fingerprint>,
-    /// The node whose place the new one takes.
+    /// The node that the joiner replaces.
     replaces: Option<String>,
     is_for_witness: bool,
 }
 
-/// Without their hashes.
+/// Omits the hashes of the secrets.
 impl fmt::Debug for Invitations {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Invitations").finish_non_exhaustive()
@@ -243,7 +247,8 @@ impl fmt::Debug for Invitations {
 }
 
 impl Invitations {
-    /// Makes an invitation that is open for this time: to this node, at these addresses.
+    /// Creates an invitation that is valid for `open_for`, to join through the node with these
+    /// addresses and this fingerprint.
     ///
     /// # Errors
     /// [`InviteError`].
@@ -282,12 +287,12 @@ impl Invitations {
         })
     }
 
-    /// Is there anything to tell a stranger?
+    /// Returns whether any invitation is remembered. If none is, an unknown peer needs no reply.
     pub(super) fn any(&self, now: Instant) -> bool {
         !self.known(now).is_empty()
     }
 
-    /// A node shows a secret.
+    /// Validates a secret that a node presents, and binds the invitation to that node.
     pub(super) fn show(
         &self,
         now: Instant,
@@ -308,7 +313,7 @@ impl Invitations {
         Ok(())
     }
 
-    /// Whoever joins with this invitation takes the place of this node, which is gone for good.
+    /// Makes the machine that joins with this token replace `node`, which is permanently gone.
     pub fn replaces(&self, token: &Token, node: String) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(invitation) = known.get_mut(&random::sha256(&token.secret.0)) {
@@ -316,7 +321,7 @@ impl Invitations {
         }
     }
 
-    /// This invitation admits a witness, and no node.
+    /// Restricts this invitation to admitting a witness instead of a node.
     pub(super) fn reserve_for_witness(&self, token: &Token) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(invitation) = known.get_mut(&random::sha256(&token.secret.0)) {
@@ -324,14 +329,15 @@ impl Invitations {
         }
     }
 
-    /// Whether this machine has shown an invitation that is still valid, for a witness or else for a node.
+    /// Returns whether this machine has presented a still valid invitation for the given role,
+    /// witness or node.
     pub(super) fn allows(&self, now: Instant, machine: Fingerprint, as_witness: bool) -> bool {
         self.known(now).values().any(|one| {
             one.used_by == Some(machine) && one.open_until > now && one.is_for_witness == as_witness
         })
     }
 
-    /// The node whose place this new one may take.
+    /// Returns the node that this joiner may replace.
     #[must_use]
     pub fn replaced_by(&self, new: Fingerprint) -> Option<String> {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);

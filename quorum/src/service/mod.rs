@@ -1,23 +1,25 @@
-//! The cluster service around its decisions: who may talk, how the nodes talk, what is kept, and who is answered.
+//! The parts of the cluster service around its decision logic: authentication, communication
+//! between nodes, storage and request handling.
 //!
-//! | module | what it is |
+//! | module | purpose |
 //! |---|---|
 //! | `founding` | how a machine becomes a node: found, join, recover |
-//! | `identity` | a node's key, by which the others know it |
-//! | `invite` | how a new node and the cluster come to trust each other |
+//! | `identity` | a node's key, which identifies it to other nodes |
+//! | `invite` | how a new node and the cluster establish mutual trust |
 //! | `comms` | heartbeats and records between the nodes |
 //! | `hosted` | quorum disks that nodes and witnesses keep in a file |
-//! | [`requests`] | all that can be asked of a node's service |
-//! | [`documents`] | what it answers with |
+//! | [`requests`] | all requests that a node's service accepts |
+//! | [`documents`] | the responses to those requests |
 //! | [`admin`] | HTTP and JSON on a Unix socket, and its client |
 //! | `console` | the page for a browser, and the loopback server of `qctl console` |
 //! | `configuration` | the configuration as a file, and the plan of a change |
-//! | `store` | this node's own copy of the database |
+//! | `store` | this node's replica of the database |
 //! | `version` | the version, commit and protocol level that this program reports |
-//! | `events` | the journal of what has happened |
+//! | `events` | the event journal |
 //!
-//! Every part has threads of its own and plain functions and callbacks at its edge. None of them waits for another.
-//! The feature `client` has the requests, the documents and the client of [`admin`].
+//! Each part has its own threads, and an interface of plain functions and callbacks. No part waits
+//! for another. The `client` feature includes the requests, the documents and the client of
+//! [`admin`].
 
 pub mod admin;
 #[cfg(feature = "cluster")]

@@ -1,12 +1,16 @@
-//! The files in which a node publishes its right to run groups, so that a program can check it without a request.
+//! The files in which a node publishes its right to run groups, so that a program can check it
+//! without a request.
 //!
 //! ```text
-//!   /run/qctl/rights/.until   the end of the right on CLOCK_BOOTTIME in nanoseconds, big-endian, then its complement
-//!   /run/qctl/rights/GROUP    JSON: the group's assignment; the file exists while this node is named for the group
+//!   /run/qctl/rights/.until   the deadline on CLOCK_BOOTTIME in nanoseconds, big-endian,
+//!                             followed by its complement
+//!   /run/qctl/rights/GROUP    the group's assignment as JSON; exists while the group is
+//!                             assigned to this node
 //! ```
 //!
-//! The service writes the files of the groups before it moves the end, and a program reads the end first. So an end is never
-//! paired with an assignment that was already replaced when the end was written.
+//! The service writes the groups' files before it advances the deadline, and a program reads the
+//! deadline first. A deadline is therefore never paired with an assignment that had already been
+//! replaced when the deadline was written.
 
 use quorum_core::Instant;
 use serde::{Deserialize, Serialize};
@@ -14,20 +18,22 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
-/// The folder, below that of the sockets.
+/// The name of the directory, below that of the sockets.
 pub(crate) const FOLDER: &str = "rights";
 
-/// The file with the end. No group has such a name.
+/// The name of the deadline file, which is not a valid group name.
 pub(crate) const UNTIL: &str = ".until";
 
-/// A write takes far less time than this many reads.
+/// Maximum number of attempts to read the deadline. A write takes far less time than this many
+/// reads.
 const READS_MAX: usize = 100;
 
-/// What one epoch adds to a fencing number: the digits show the position, and JSON's 53 bits last for 900,000 epochs.
+/// The increment of a fencing number per epoch. The decimal digits show the position, and JSON's 53
+/// bits last for 900,000 epochs.
 #[cfg(feature = "cluster")]
 const FENCE_EPOCH: u64 = 10_000_000_000;
 
-/// The file of a group.
+/// The contents of a group's file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Assigned {
     pub(crate) fence: u64,
@@ -39,26 +45,27 @@ pub(crate) struct Assigned {
 #[serde(tag = "kind", rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Notice {
-    /// It starts on another node.
+    /// The group will start on another node.
     Move {
-        /// That node, if it has been chosen.
+        /// The target node, if it has been chosen.
         to: Option<String>,
     },
-    /// It starts again on this node.
+    /// The group will restart on this node.
     Restart,
-    /// It stays stopped. A reason that only a later version knows reads as this one.
+    /// The group will stay stopped. Unknown reasons from later versions are parsed as this variant.
     #[serde(other)]
     Stop,
 }
 
-/// The fencing number of the assignment at this position of the log. It grows as positions do.
+/// Returns the fencing number of the assignment at this log position. It increases with the
+/// position.
 #[cfg(feature = "cluster")]
 pub(crate) fn fence(assignment: quorum_core::ids::Position) -> u64 {
     let epochs = assignment.epoch.0.saturating_mul(FENCE_EPOCH);
     epochs.saturating_add(assignment.place)
 }
 
-/// The end; none if the file holds something else. A read in the middle of a write is repeated.
+/// Reads the deadline, retrying if a write is in progress. Returns `None` if the file is invalid.
 pub(crate) fn read_until(file: &File) -> Option<Instant> {
     let mut bytes = [[0; 8]; 2];
     for _ in 0..READS_MAX {

@@ -1,10 +1,10 @@
-//! Random bytes and checksums that nobody can forge.
+//! Cryptographically secure random bytes and hashes.
 
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::io;
 
-/// Random bytes of the OS.
+/// Returns random bytes from the OS.
 pub(super) fn bytes<const N: usize>() -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     SystemRandom::new()

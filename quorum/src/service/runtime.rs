@@ -1,15 +1,17 @@
-//! Threads that wait for many connections.
+//! Threads with an async runtime, each of which serves many connections.
 
 use std::io;
 use std::thread::JoinHandle;
 
-/// The stack of such a thread: a handshake takes the most, and less than a quarter of this.
+/// The stack size of a runtime thread. A handshake needs the most stack, less than a quarter of
+/// this.
 const STACK_BYTES: usize = 1024 * 1024;
 
-/// Threads that may block beside it: one for each stream of events, and for names of users.
+/// Maximum number of blocking threads per runtime. They serve event streams, one each, and look up
+/// user names.
 pub(super) const BLOCKING_MAX: usize = 40;
 
-/// Runs one future on a thread of its own, until it ends.
+/// Runs one future to completion on its own thread.
 pub(super) fn thread<F>(
     name: &str,
     body: impl FnOnce() -> F + Send + 'static,
@@ -24,7 +26,7 @@ where
         .build()?;
     let run = move || {
         runtime.block_on(async { body().await });
-        // Whatever still blocks ends when it finds nobody listening.
+        // Remaining blocking tasks exit once they find that their receiver is gone.
         runtime.shutdown_background();
     };
     std::thread::Builder::new()

@@ -1,4 +1,4 @@
-//! An arbiter with a log on the very disk that it arbitrates.
+//! Tests of an arbiter with a log on the same disk that it arbitrates.
 
 use super::{BOUND, Capabilities, Exchange, Key, Owner, Reservations, World};
 use qlog::{Cluster, Entry, Format, Log, Lsn, Replay, Storage, WriteError};
@@ -147,7 +147,7 @@ fn a_deposed_owners_append_fails_and_its_log_has_ended() {
     let ownership = owner.until_held();
     let Claimed { log, .. } = world.claim(1, &ownership).unwrap();
     append(&log, "acknowledged");
-    // An operator takes the disk away: the disk refuses the write, whatever the proof says.
+    // An operator preempts the owner. The disk then refuses the write, however recent the proof is.
     let mut thief = world.disk("thief");
     let key = Key::new(0x7e1f).unwrap();
     let verbs = [
@@ -211,7 +211,8 @@ fn a_storage_that_met_an_attention_sends_nothing_more_and_the_log_is_claimed_aga
         BOUND,
     );
     assert!(matches!(exchange.answer, Answer::Done(_)), "{exchange:?}");
-    // Whoever of this nexus comes first gets it: the log, or the defender. Both are right.
+    // Either the log or the defender gets the attention, whichever sends first on this nexus. Both
+    // outcomes are valid.
     let met = log.append_durable(b"perhaps").is_err();
     let Claimed { log, replay, .. } = world.claim(1, &ownership).unwrap();
     assert_eq!(log.epoch().0, 2);
@@ -221,8 +222,8 @@ fn a_storage_that_met_an_attention_sends_nothing_more_and_the_log_is_claimed_aga
     drop(owner.starve());
 }
 
-/// Linux' own target in front of a disk that has a write cache and no FUA: it says that it has FUA, and leaves such a write in the
-/// cache. What was not flushed is gone with this value.
+/// Simulates Linux's target in front of a disk with a write cache and no FUA: it claims to support
+/// FUA, but leaves such writes in the cache. Unflushed data is lost when this value is dropped.
 struct Forgetful {
     unit: Box<dyn Device>,
     cache: Vec<(BlockRange, Vec<u8>)>,
@@ -315,7 +316,8 @@ fn what_was_acknowledged_outlives_a_unit_that_forgets_its_fua_writes() {
     );
 }
 
-/// Whoever reads the first copy of a parked log may take the disk before the second is written.
+/// A node that reads the first copy of a parked log may take the disk before the second copy is
+/// written.
 #[test]
 fn the_first_of_two_copies_is_enough_for_whoever_looks() {
     for (fails, arrives) in [(1, false), (2, true)] {
@@ -334,7 +336,7 @@ fn the_first_of_two_copies_is_enough_for_whoever_looks() {
     }
 }
 
-/// The two partitions of a small cluster: the log, and a file system.
+/// Models the two partitions of a small cluster: the log and a file system.
 #[test]
 fn a_log_in_a_part_of_the_disk_leaves_the_rest_alone() {
     let world = World::new();
@@ -402,7 +404,7 @@ fn a_part_is_inside_its_unit_and_whoever_has_it_reaches_nothing_else() {
     assert_eq!(read, [7; 512]);
 }
 
-/// Tells when it is about to give back or to unregister, and waits until it may.
+/// A path that signals when it is about to release the disk, and waits for permission.
 struct HeldUp {
     inner: Box<dyn Reservations>,
     leaving: Sender<()>,
@@ -416,15 +418,15 @@ impl Reservations for HeldUp {
 
     fn perform(&mut self, verb: &Verb, bound: Duration) -> Exchange {
         if matches!(verb, Verb::Release { .. }) && self.leaving.send(()).is_ok() {
-            // Nobody holds it up any more once the test has seen enough.
+            // Once the test has dropped its sender, this no longer blocks.
             let _go_on = self.go_on.recv_timeout(BOUND / 2);
         }
         self.inner.perform(verb, bound)
     }
 }
 
-/// An owner takes the disk again after a power loss, and reads in the log that another has owned it meanwhile. Until it has
-/// given the disk back it holds it; but it is no owner any more.
+/// An owner retakes the disk after a power loss, and finds in the log that another node has owned
+/// it meanwhile. It holds the disk until it has released it, but is no longer the owner.
 #[test]
 fn an_owner_whose_epoch_is_another_s_acts_no_more_while_it_gives_the_disk_back() {
     let world = World::new();
@@ -440,10 +442,11 @@ fn an_owner_whose_epoch_is_another_s_acts_no_more_while_it_gives_the_disk_back()
     let arbiter = Arbiter::start_with_log(vec![Box::new(path)], log, world.settings(1)).unwrap();
     let mut owner = Owner::of(arbiter);
     let ownership = owner.until_held();
-    // The arbiter is not told of this claim: the epoch on the disk is another's.
+    // The arbiter is not notified of this claim, so the epoch on the disk looks like another
+    // node's.
     let Claimed { log, .. } = world.claim(1, &ownership).unwrap();
     append(&log, "before");
-    // A program that registers without APTPL switches it off for everybody.
+    // A program that registers without APTPL disables it for the whole unit.
     let register = Verb::Register {
         existing: None,
         new: Key::new(0x77),

@@ -1,6 +1,7 @@
 //! Arbiters over an emulated disk, with real threads and the real clock.
 //!
-//! No test asserts a time: each waits for events, and what it demands holds however slow the host is.
+//! No test asserts a duration. Each waits for events, and its assertions hold however slow the host
+//! is.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 #![expect(
@@ -89,8 +90,8 @@ impl Drop for World {
     }
 }
 
-/// The host of a test may be busy: with the interval as it is the defender may be a second and a half late, and a command
-/// half a second, without losing the disk, although less is promised.
+/// Returns times that tolerate a busy test host. With this interval, the defender may be 1.5 s late
+/// and a command 0.5 s late without losing the disk, which is more than the times promise.
 fn patient() -> Times {
     let ms = Duration::from_millis;
     let times = Times {
@@ -105,7 +106,7 @@ fn patient() -> Times {
     times
 }
 
-/// An arbiter that is fed by a thread until it is starved or ends.
+/// An arbiter that a thread feeds until it is starved or exits.
 struct Owner {
     notices: Notices,
     seen: Vec<Notice>,
@@ -140,7 +141,7 @@ impl Owner {
         }
     }
 
-    /// Reads on until this happens; what it brings.
+    /// Reads notices until `picks` matches one, and returns the value that it picked.
     fn until<T>(&mut self, what: &str, mut picks: impl FnMut(&Happening) -> Option<T>) -> T {
         loop {
             let Some(notice) = self.notices.next() else {
@@ -167,7 +168,7 @@ impl Owner {
         })
     }
 
-    /// The present term.
+    /// Returns the ownership of the current term.
     fn ownership(&self) -> quorum::arbiter::Ownership {
         let mut last = self.ownership.recv().unwrap();
         while let Ok(later) = self.ownership.try_recv() {
@@ -176,7 +177,7 @@ impl Owner {
         last
     }
 
-    /// Feeds no more.
+    /// Stops feeding the arbiter, and returns it.
     fn starve(&mut self) -> Arbiter {
         let _it_may_have_ended = self.starve.send(());
         self.feeder.take().unwrap().join().unwrap()
@@ -295,7 +296,8 @@ fn the_disk_of_another_cluster_is_refused_and_left_as_it_is() {
         options: RegisterOptions::default(),
     };
     let registered = world.disk("stranger").perform(&register, BOUND);
-    // A new unit has a power-on attention for everybody: the second time is the one.
+    // A new unit has a power-on attention for every nexus, so the command may need a second
+    // attempt.
     let registered = match registered.answer {
         Answer::Attention(_) => world.disk("stranger").perform(&register, BOUND).answer,
         other => other,
@@ -329,7 +331,7 @@ fn serials_restored_from_a_backup_are_noticed_and_left_behind() {
     let mut first = world.start(1);
     let old = first.until_owner();
     drop(first.starve());
-    // The backup is from before the first start: it knows of none.
+    // Simulate a backup from before the first start, when no serial had been used.
     let state = world.0.join("state");
     for entry in std::fs::read_dir(&state).unwrap() {
         std::fs::write(entry.unwrap().path(), "next 1 check 16777214\n").unwrap();
@@ -345,7 +347,7 @@ fn serials_restored_from_a_backup_are_noticed_and_left_behind() {
     assert!(new > old);
 }
 
-/// A path whose verbs hang from the moment the test says so, whatever their bound.
+/// A path whose commands hang on the test's signal, regardless of their timeout.
 struct Hanging {
     inner: Box<dyn Reservations>,
     hang: Receiver<()>,
@@ -360,7 +362,7 @@ impl Reservations for Hanging {
     fn perform(&mut self, verb: &Verb, bound: Duration) -> Exchange {
         if !self.hung && self.hang.try_recv().is_ok() {
             self.hung = true;
-            // Until the test is over, as an ioctl that the kernel does not come back from.
+            // Block until the test is over, like an ioctl that never returns.
             let _test_is_over = self.hang.recv();
         }
         self.inner.perform(verb, bound)
@@ -388,7 +390,7 @@ fn a_path_that_hangs_fences_the_owner_all_the_same() {
     let stopped = owner.until_stopped();
     assert!(matches!(stopped, Stopped::SelfStop { .. }), "{stopped:?}");
     assert!(ownership.check().is_err());
-    // The nexus stays locked: its last command is still out.
+    // The nexus stays locked, because its last command is still outstanding.
     drop(owner.starve());
     let refused = Arbiter::start(vec![world.disk("n1")], world.settings(1));
     assert!(matches!(
@@ -406,7 +408,8 @@ fn a_command_that_outlives_its_bound_keeps_the_nexus_locked_though_its_arbiter_h
         hang: hangs,
         hung: false,
     };
-    // Its own thread waits in the command; the path's thread has gone on at the bound.
+    // The wrapper's thread stays blocked in the command, while the path's thread continues at the
+    // timeout.
     let path = BoundedReservations::start("test", Box::new(device)).unwrap();
     let mut owner = Owner::of(Arbiter::start(vec![Box::new(path)], world.settings(1)).unwrap());
     owner.until_owner();
@@ -420,7 +423,7 @@ fn a_command_that_outlives_its_bound_keeps_the_nexus_locked_though_its_arbiter_h
         Err(StartError::Lock(LockError::Taken { .. }))
     ));
     drop(hang);
-    // It is free when the command has come back, and its thread has ended.
+    // The nexus is unlocked once the command has returned and its thread has exited.
     let next = loop {
         match again() {
             Ok(next) => break next,
@@ -435,7 +438,7 @@ fn a_command_that_outlives_its_bound_keeps_the_nexus_locked_though_its_arbiter_h
 fn a_watchdog_that_is_not_there_gives_the_disk_back() {
     let world = World::new();
     let mut owner = world.start_with(1, |settings| {
-        // No whole second fits into the times of the other tests.
+        // The watchdog needs a whole second, which does not fit into the other tests' times.
         settings.config.times.stop_time = Duration::from_secs(2);
         settings.config.times.settle = Duration::from_secs(2);
         settings.watchdog = Some(quorum::arbiter::WatchdogOptions {

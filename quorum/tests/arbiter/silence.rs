@@ -1,5 +1,5 @@
-//! A disk that goes silent for longer than its owner may go on, under a process that lives on: a cluster's node does not
-//! end with its term.
+//! Tests a disk that stays unresponsive beyond its owner's self-stop age while the process keeps
+//! running. A cluster node does not exit when its term ends.
 
 use super::{Owner, World};
 use quorum::arbiter::{Arbiter, Happening, LockError, StartError};
@@ -9,7 +9,8 @@ use scsi::reservations::Reservations;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
-/// The link to a disk: while it is silent every command waits in it, whatever its bound, and is then performed.
+/// A link to a disk. While it is stalled, every command blocks regardless of its timeout, and is
+/// executed afterwards.
 #[derive(Clone, Default)]
 struct Link(Arc<(Mutex<bool>, Condvar)>);
 
@@ -61,7 +62,7 @@ fn a_process_that_outlives_its_silent_disk_takes_it_again_as_a_reborn_holder() {
     drop(first.starve());
     assert!(before.check().is_err());
 
-    // Its last command is out still, and may yet reach the disk.
+    // The last command is still outstanding, and may yet reach the disk.
     let refused = start().unwrap_err();
     let StartError::Lock(LockError::Taken { pid, .. }) = refused else {
         panic!("{refused}");
@@ -92,7 +93,7 @@ fn a_process_that_outlives_its_silent_disk_takes_it_again_as_a_reborn_holder() {
     assert!(serial(new) > serial(old), "every key is a new one");
     assert!(world.state().is_held_by(new));
 
-    // What others may do on the word of the term before is counted from after its last proof.
+    // Rights that the previous term granted to other nodes are counted from after its last proof.
     let ownership = again.ownership();
     assert!(ownership.earlier_owner_until() > before.last_proof());
     assert!(ownership.last_proof() > before.last_proof());

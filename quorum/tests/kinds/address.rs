@@ -1,4 +1,4 @@
-//! An address that comes and goes beside those of the host, and what its clients see of it.
+//! Tests of an address resource next to the host's own addresses, and of what its clients observe.
 
 use super::namespace::{Neighbour, host, inside};
 use super::{Folder, place, quietly, refusal, trouble, until};
@@ -7,7 +7,8 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// A host that answers for an address, and takes its time: the interface, the address, and the seconds.
+/// A script that answers ARP and neighbour solicitations for an address after a delay. Its
+/// arguments begin with the interface, the address and the delay in seconds.
 const ANSWERS_LATE: &str = r#"
 import os, socket, struct, sys, time
 name, address, late = sys.argv[1], sys.argv[2], float(sys.argv[3])
@@ -54,7 +55,7 @@ fn on(address: &str, interface: &str) -> Box<dyn Kind> {
     address::new(place("address", &parameters)).unwrap()
 }
 
-/// What `ip -brief link` says of an interface's address on the wire.
+/// Extracts the MAC address from the output of `ip -brief link`.
 fn mac(of: &str) -> String {
     of.split_whitespace().nth(2).unwrap().to_owned()
 }
@@ -81,7 +82,7 @@ fn clients_reach_it_where_it_is_now() {
         let service = TcpListener::bind("[::]:0").unwrap();
         let port = service.local_addr().unwrap().port();
         for address in ["10.0.0.50", "fd00::50"] {
-            // The client has just spoken to it on another machine, and is sure about that.
+            // The client has a fresh neighbour entry that points to another machine.
             client.does(&format!(
                 "ip neighbour replace {address} lladdr 02:00:00:00:00:99 dev wire nud reachable"
             ));
@@ -99,7 +100,7 @@ fn clients_reach_it_where_it_is_now() {
             resource.check(true).unwrap();
             resource.start(&mut quietly).unwrap();
 
-            // Another process does this, which knows nothing of the first one.
+            // In production another process does this, and shares no state with the first.
             let mut of_monitor = self::resource(&format!("{address}/{prefix}"));
             of_monitor.silence().unwrap();
             of_monitor.silence().unwrap();
@@ -126,7 +127,7 @@ fn who_has_missed_that_it_came_is_told_again() {
         resource.start(&mut quietly).unwrap();
         client
             .does("ip neighbour replace 10.0.0.50 lladdr 02:00:00:00:00:99 dev wire nud reachable");
-        // It asks nobody.
+        // The client sends no query, so only a repeated announcement can update it.
         let knows = || client.does("ip neighbour show 10.0.0.50").contains(&own);
         until("the client has heard of it", knows);
 
@@ -165,11 +166,11 @@ fn an_address_is_taken_from_a_lost_machine_whose_kernel_still_answers() {
             "ip link add lan type bridge; ip link set lan up; ip address flush dev client0; \
              ip link set client0 master lan; ip link set hung0 master lan; ip address add 10.0.0.51/24 dev lan",
         );
-        // The cluster knows it by an address on another network.
+        // The cluster knows the hung machine by an address on another network.
         hung.does("ip address add 10.0.0.50/24 dev wire; ip address add 203.0.113.2/32 dev lo");
         let theirs = mac(&hung.does("ip -brief link show wire"));
         let own = mac(&host("ip -brief link show lan"));
-        // It is refused there, and knows the machine by then.
+        // The connection is refused, but the client learns the hung machine's MAC address.
         client.does("(exec 3<>/dev/tcp/10.0.0.50/9) 2>/dev/null || true");
         let knows = |mac: &str| client.does("ip neighbour show 10.0.0.50").contains(mac);
         assert!(knows(&theirs));
@@ -179,7 +180,7 @@ fn an_address_is_taken_from_a_lost_machine_whose_kernel_still_answers() {
             place.silent = vec![address.parse().unwrap()];
             address::new(place).unwrap()
         };
-        // A machine that the cluster has lost is another one.
+        // The start fails if the machine that the cluster has lost is not the holder.
         let why = trouble(lost("203.0.113.3").start(&mut quietly));
         assert!(why.contains("is in use"), "{why}");
 
@@ -197,7 +198,7 @@ fn an_address_is_taken_from_a_lost_machine_whose_kernel_still_answers() {
         );
         until("the client has heard of it", || knows(&own));
         assert!(reaches());
-        // Whoever asks anew may hear the other one first.
+        // A client that resolves the address again may get the hung machine's reply first.
         client.does(&format!(
             "ip neighbour replace 10.0.0.50 lladdr {theirs} dev wire nud reachable"
         ));
@@ -211,7 +212,8 @@ fn an_address_is_taken_from_a_lost_machine_whose_kernel_still_answers() {
 fn taking_it_away_touches_no_other_address() {
     inside("address::taking_it_away_touches_no_other_address", || {
         let _client = client();
-        // As on most hosts: the end of a first address is the end of the later ones of its network.
+        // As on most hosts, removing a primary address also removes the secondary ones of its
+        // network.
         host("echo 0 >/proc/sys/net/ipv4/conf/client0/promote_secondaries");
         host("ip address add 10.0.0.52/24 dev client0");
         let before = addresses();
@@ -224,7 +226,7 @@ fn taking_it_away_touches_no_other_address() {
         second.stop(&mut quietly).unwrap();
         assert_eq!(addresses(), before);
 
-        // The other way round: the host's addresses may come and go.
+        // Conversely, changes to the host's addresses do not affect the resource.
         first.start(&mut quietly).unwrap();
         host("ip address del 10.0.0.51/24 dev client0");
         assert!(!addresses().contains("10.0.0.52"), "{}", addresses());
@@ -318,7 +320,7 @@ fn a_network_that_the_host_is_not_in_needs_the_interface() {
     );
 }
 
-/// An address of the host itself that stands alone, as clouds and DHCPv6 give it.
+/// Gives the host a single address with a full-length prefix, as clouds and DHCPv6 do.
 fn alone(address: &str, network: &str) {
     host(&format!(
         "ip address flush dev client0 scope global; ip address add {address} dev client0; ip route add {network} dev client0"
@@ -347,7 +349,7 @@ fn who_answers_late_keeps_the_address_and_the_next_start_waits_for_it() {
             let rung = Arc::new(AtomicBool::new(false));
             let bell = Arc::clone(&rung);
             resource.listen(Arc::new(move || bell.store(true, Ordering::SeqCst)));
-            // Nobody has said anything in time.
+            // The start succeeds, because no reply arrives in time.
             resource.start(&mut quietly).unwrap();
             std::fs::write(&started, "").unwrap();
             until("it is heard", || rung.load(Ordering::SeqCst));
@@ -382,14 +384,15 @@ fn who_takes_the_address_later_is_named_and_outdone() {
         let knows = |mac: &str| client.does("ip neighbour show 10.0.0.50").contains(mac);
         client.does("(exec 3<>/dev/tcp/10.0.0.50/9) 2>/dev/null || true");
         assert!(knows(&own));
-        // At first it could have had the address before. That is over when the second announcement comes.
+        // Until the second announcement, another claimant could still be the address's earlier
+        // holder.
         for _ in 0..2 {
             client.does(
                 "ip neighbour replace 10.0.0.50 lladdr 02:00:00:00:00:99 dev wire nud reachable",
             );
             until("the client has heard of it again", || knows(&own));
         }
-        // It asks nobody, and speaks from there.
+        // The thief takes the address without probing, and sends from it.
         thief.does("ip address add 10.0.0.50/24 dev wire");
         let is_named = || {
             thief.does(
@@ -420,7 +423,7 @@ fn whatever_takes_it_off_the_interface_it_is_back_at_once() {
         for (address, typed) in [
             ("10.0.0.50", "10.0.0.50/24"),
             ("fd00::50", "fd00::50/64"),
-            // The way to the clients goes with it.
+            // Removing this address also removes the route to the clients.
             ("192.0.2.50", "192.0.2.50/24"),
         ] {
             let kind = || on(typed, "client0");
@@ -429,7 +432,8 @@ fn whatever_takes_it_off_the_interface_it_is_back_at_once() {
             let is_here = || addresses().contains(&format!(" {address}/"));
             for _ in 0..3 {
                 let family = if address.contains(':') { "-6" } else { "-4" };
-                // `ip` repeats a flush until nothing is left, and gives up if the address is back each time.
+                // `ip` repeats a flush until nothing is left, and gives up if the address is back
+                // each time.
                 let said = host(&format!(
                     "ip {family} address flush dev client0 to {address} 2>&1 || true"
                 ));
@@ -445,7 +449,7 @@ fn whatever_takes_it_off_the_interface_it_is_back_at_once() {
                 "{route}"
             );
 
-            // Its monitor means it.
+            // A removal by the monitor is intentional, and must not be undone.
             let mut of_monitor = kind();
             of_monitor.silence().unwrap();
             host(
@@ -480,7 +484,7 @@ fn an_address_that_stands_alone_can_be_the_hosts_own() {
                 let why = trouble(kind.start(&mut quietly));
                 assert!(why.contains("this host itself, on client0"), "{why}");
                 assert!(kind.cannot_run_here());
-                // Whoever cleans up knows only what was noted.
+                // The process that cleans up knows only what was recorded.
                 let mut of_monitor = on(typed, "client0");
                 of_monitor.silence().unwrap();
                 of_monitor.clear().unwrap();

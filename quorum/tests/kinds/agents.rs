@@ -1,6 +1,6 @@
-//! Debian's agents as they are, for the services that Debian has: nobody has adapted one to the other, or to us.
+//! Runs Debian's unmodified agents against Debian's unmodified services.
 //!
-//! Each is started, looked at, stopped, and looked at again, in namespaces of its own.
+//! Each resource is started, checked, stopped and checked again, in separate namespaces.
 
 use super::namespace::{host, inside, tell};
 use super::{place, quietly};
@@ -11,13 +11,13 @@ use std::path::Path;
 struct Agent {
     name: &'static str,
     parameters: &'static [(&'static str, &'static str)],
-    /// The program that it drives, and Debian's package with it.
+    /// The program that the agent controls, and the Debian package that provides it.
     drives: (&'static str, &'static str),
-    /// What its service has otherwise from systemd, or from whoever configures it.
+    /// A setup script for what systemd or an administrator would normally provide.
     before: &'static str,
 }
 
-/// Those that drive nothing but the system.
+/// Agents that need only the base system.
 const QUICK: &[Agent] = &[
     Agent {
         name: "Dummy",
@@ -49,7 +49,7 @@ const QUICK: &[Agent] = &[
     },
 ];
 
-/// Those that people run.
+/// Agents of commonly used services.
 const SERVICES: &[Agent] = &[
     Agent {
         name: "Filesystem",
@@ -192,7 +192,7 @@ const SERVICES: &[Agent] = &[
 
 const AGENTS: &str = "/usr/lib/ocf/resource.d/heartbeat";
 
-/// Runs it in namespaces where these are the only services.
+/// Runs the agent in namespaces that contain no other services.
 fn run(agent: &Agent) -> Outcome {
     host("mount -t tmpfs none /run; ip link set lo up");
     if !agent.before.is_empty() {
@@ -227,7 +227,7 @@ fn agents_run_as_they_are() {
     });
 }
 
-/// Prints a line for each.
+/// Prints one line for each agent.
 #[test]
 #[ignore = "wants a dozen services of Debian, and root"]
 fn agents_of_services_run_as_they_are() {

@@ -1,5 +1,5 @@
-//! Types of resources as a worker and a monitor use them: addresses in namespaces of the network, agents and programs as files
-//! that the tests write.
+//! Tests of the resource types as a worker and a monitor use them. Addresses live in network
+//! namespaces, and agents and programs are files that the tests write.
 
 #![cfg(feature = "cluster")]
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// Only a machine that stands still needs longer.
+/// Timeout that only a stalled machine exceeds.
 const LONG: Duration = Duration::from_secs(60);
 
 /// The resource `web.thing` of this type.
@@ -36,17 +36,17 @@ fn place(kind: &str, parameters: &[(&str, &str)]) -> Place {
     place
 }
 
-/// Why it was refused.
+/// Returns the message with which creating a resource was refused.
 fn refusal(made: Result<Box<dyn Kind>, Trouble>) -> String {
     made.err().expect("a refusal").0
 }
 
-/// Why it did not work.
+/// Returns the message of a failed operation.
 fn trouble(outcome: Outcome) -> String {
     outcome.unwrap_err().0
 }
 
-/// Waits for a condition that has to come.
+/// Waits for a condition, and panics on timeout.
 fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     let end = Instant::now() + LONG;
     while !is_so() {
@@ -55,10 +55,10 @@ fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     }
 }
 
-/// For who does not listen.
+/// A progress callback that discards its messages.
 fn quietly(_progress: &str) {}
 
-/// A folder for one test, gone when the test ends.
+/// A temporary directory that is removed when the test ends.
 struct Folder(PathBuf);
 
 impl Folder {
@@ -75,7 +75,7 @@ impl Folder {
         &self.0
     }
 
-    /// Writes a program there, and says where it is.
+    /// Writes an executable script into the directory, and returns its path.
     fn program(&self, name: &str, text: &str) -> String {
         let path = self.0.join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();

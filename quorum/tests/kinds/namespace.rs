@@ -1,7 +1,7 @@
-//! Hosts and wires that exist for one test only.
+//! Virtual hosts and links that exist for one test only.
 //!
-//! A test that needs them is run again by itself in namespaces of its own, for the network and for mounts, where it is root. That
-//! is the host under test. Its client is another namespace, at the other end of a pair of virtual interfaces.
+//! A test that needs them re-executes itself as root in new network and mount namespaces, which
+//! form the host under test. Its client is another namespace, at the other end of a veth pair.
 
 use nix::unistd::geteuid;
 use std::fs::read_link;
@@ -9,10 +9,11 @@ use std::io::Write;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// Set in the process that is in the namespace.
+/// The environment variable that is set in the process inside the namespace.
 const INSIDE: &str = "QUORUM_TEST_INSIDE";
 
-/// Not every user may make the folder.
+/// Mounts a private `/run/qctl`, and then runs its arguments. It falls back to `/run`, because not
+/// every user may create the directory.
 const NOTES_AND_REST: &str = "mkdir -p /run/qctl 2>/dev/null
 mount -t tmpfs notes /run/qctl 2>/dev/null || mount -t tmpfs notes /run
 \"$@\"; exit $?";
@@ -22,7 +23,8 @@ pub(crate) fn inside(test: &str, body: impl FnOnce()) {
     if std::env::var_os(INSIDE).is_some() {
         return body();
     }
-    // Only root has all users in it, which services change to, and ends every process with it.
+    // Only root gets a namespace with all users, which services switch to, and one whose processes
+    // all exit with it.
     let namespace: &[&str] = if geteuid().is_root() {
         &[
             "--net",
@@ -41,11 +43,12 @@ pub(crate) fn inside(test: &str, body: impl FnOnce()) {
         return test_support::skip(&format!("`unshare {namespace}` does not work here"));
     }
     let _namespace = test_support::lock_for_mount_namespace();
-    // Process numbers repeat in namespaces, so they cannot keep temporary files apart.
+    // Process ids repeat across namespaces, so they cannot keep temporary files apart.
     let temporary = super::Folder::new();
     let again = Command::new("unshare")
         .args(namespace)
-        // A first process that waits for those whose parents have ended. What starts note about this host is the test's alone.
+        // The shell acts as init and reaps orphans. The tmpfs keeps the notes that resources write
+        // about this host private to the test.
         .args(["sh", "-c", NOTES_AND_REST, "sh"])
         .arg(std::env::current_exe().unwrap())
         .args([
@@ -66,12 +69,12 @@ pub(crate) fn inside(test: &str, body: impl FnOnce()) {
     tell(&errors);
 }
 
-/// Past the harness, which keeps what tests print to itself.
+/// Writes to standard error, bypassing the test harness's output capture.
 pub(crate) fn tell(text: &str) {
     std::io::stderr().write_all(text.as_bytes()).unwrap();
 }
 
-/// Runs a line of shell on the host under test, and returns what it prints.
+/// Runs a shell command on the host under test, and returns its output.
 pub(crate) fn host(line: &str) -> String {
     run(Command::new("sh").args(["-c", line]))
 }
@@ -83,11 +86,12 @@ fn run(command: &mut Command) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Another host, at the other end of a wire.
+/// Another host, at the other end of a veth pair.
 pub(crate) struct Neighbour(Child);
 
 impl Neighbour {
-    /// Behind the host's interface `name`. Its own end is `wire`.
+    /// Creates a neighbour behind the host's interface `name`. The neighbour's own interface is
+    /// `wire`.
     pub(crate) fn behind(name: &str) -> Self {
         let sleep = Command::new("unshare")
             .args(["--net", "sleep", "600"])
@@ -111,17 +115,17 @@ impl Neighbour {
         neighbour
     }
 
-    /// Runs a line of shell there.
+    /// Runs a shell command on the neighbour, and returns its output.
     pub(crate) fn does(&self, line: &str) -> String {
         run(&mut self.command(line))
     }
 
-    /// Does a line of shell succeed there?
+    /// Returns whether a shell command succeeds on the neighbour.
     pub(crate) fn can(&self, line: &str) -> bool {
         self.command(line).output().unwrap().status.success()
     }
 
-    /// Begins a line of shell there, which ends with what this returns.
+    /// Starts a shell command on the neighbour, which runs until the result is dropped.
     pub(crate) fn begins(&self, line: &str) -> Background {
         Background(self.command(&format!("exec {line}")).spawn().unwrap())
     }

@@ -1,4 +1,4 @@
-//! Agents, as a worker and a monitor use them.
+//! Tests of OCF agents, as a worker and a monitor use them.
 
 use super::address::{addresses, client};
 use super::namespace::{host, inside};
@@ -6,7 +6,7 @@ use super::{Folder, place, quietly, refusal, trouble, until};
 use quorum::kinds::{Kind, Place, ocf};
 use std::path::Path;
 
-/// It notes what it is told, and does what the parameter `does` says.
+/// An agent that records its actions and environment, and evaluates its parameter `does`.
 const AGENT: &str = r#"#!/bin/sh
 notes=$OCF_RESKEY_notes
 case $1 in
@@ -131,7 +131,7 @@ fn an_agent_that_fails_says_why() {
     );
     assert!(unlicensed.cannot_run_here());
 
-    // Its children hold its outputs, and go with it.
+    // The agent's children keep its output pipes open, and must be killed with it.
     let hangs = [("does", "sleep 600 & wait"), ("start-timeout", "300ms")];
     let why = trouble(thing(&folder, &hangs).start(&mut quietly));
     assert!(why.contains("longer than 0.3 s and was killed"), "{why}");
@@ -197,7 +197,7 @@ fn an_address_of_an_agent_is_hidden_while_its_group_stands_still() {
         let mut resource = ocf::new(place("ocf:heartbeat:IPaddr2", &parameters)).unwrap();
         let mut of_monitor = ocf::new(place("ocf:heartbeat:IPaddr2", &parameters)).unwrap();
         resource.start(&mut quietly).unwrap();
-        // One that comes and goes with the first of its network.
+        // Add a secondary address, which the kernel would remove together with the primary one.
         host("echo 0 >/proc/sys/net/ipv4/conf/client0/promote_secondaries");
         host("ip address add 192.0.2.60/24 dev client0");
         of_monitor.silence().unwrap();

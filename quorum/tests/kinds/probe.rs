@@ -23,7 +23,7 @@ fn on_loopback(test: &str, body: impl FnOnce()) {
     });
 }
 
-/// The first line of the answer to an HTTP check.
+/// Sends an HTTP check, and returns the first line of the response.
 fn ask() -> Result<String, ErrorKind> {
     let ask = || -> io::Result<String> {
         let mut stream = TcpStream::connect(PORT)?;

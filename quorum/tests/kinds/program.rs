@@ -1,11 +1,11 @@
-//! Types of others: programs that the tests write, and the two examples.
+//! Tests of third-party resource types: scripts that the tests write, and the two examples.
 
 use super::namespace::{host, inside};
 use super::{Folder, place, quietly, refusal, trouble, until};
 use quorum::kinds::{Kind, Place, program};
 use std::path::Path;
 
-/// A program of this text, with these parameters.
+/// Creates a resource from this script, with these parameters.
 fn script(folder: &Folder, text: &str, parameters: &[(&str, &str)]) -> Box<dyn Kind> {
     let text = format!("#!/bin/sh\ncd {}\n{text}", folder.path().display());
     program::new(place_of(&folder.program("type", &text), parameters)).unwrap()
@@ -91,7 +91,7 @@ fn a_type_says_what_it_needs() {
         "{why}"
     );
     assert!(thing.cannot_run_here());
-    // Nor has it anything to clear.
+    // A resource that cannot run here has nothing to clear either.
     let cleared = text.replace("check) exec", "clear) exit 1;; check) exec");
     script(&folder, &cleared, &[("size", "9")]).clear().unwrap();
 
@@ -150,7 +150,7 @@ fn the_example_in_python_repeats_a_job_while_it_is_online() {
 #[test]
 fn the_example_in_rust_waits_until_its_server_answers() {
     let test = "program::the_example_in_rust_waits_until_its_server_answers";
-    // Cargo builds examples before it runs all tests, but not before it runs these alone.
+    // Cargo builds the examples for a full test run, but not when only these tests are selected.
     let own = std::env::current_exe().unwrap();
     let folder = own.parent().unwrap().parent().unwrap();
     let example = folder.join("examples/answering_server");

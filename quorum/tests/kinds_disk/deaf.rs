@@ -1,4 +1,5 @@
-//! A file system of this process that never answers: whoever asks it for a file hangs in the kernel, killed or not.
+//! An in-process FUSE file system that never replies. A process that accesses a file on it hangs in
+//! the kernel, even after being killed.
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use std::fs::{self, File};
@@ -6,12 +7,12 @@ use std::io::{Read, Write};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
-/// No request is longer.
+/// Maximum size of a request.
 const REQUEST_MAX: usize = 1 << 20;
 
-/// The first bytes of an answer: its length, no error, and the number of the request.
+/// Size of a reply's header: length, error code and request id.
 const HEADER: usize = 16;
-/// What follows in the first answer.
+/// Size of the body of the first reply.
 const GREETING: usize = 64;
 
 pub(crate) struct Deaf {
@@ -20,7 +21,7 @@ pub(crate) struct Deaf {
 }
 
 impl Deaf {
-    /// None where the kernel has no FUSE, or nobody may use it.
+    /// Mounts the file system. Returns `None` if FUSE is unavailable or not permitted.
     pub(crate) fn mount(at: &Path) -> Option<Self> {
         let options = File::options().read(true).write(true).to_owned();
         let device = options.open("/dev/fuse").ok()?;
@@ -48,7 +49,7 @@ impl Deaf {
         &self.at
     }
 
-    /// The kernel asks nothing else before this.
+    /// Replies to the INIT request. The kernel sends nothing else until then.
     #[expect(
         clippy::host_endian_bytes,
         reason = "FUSE uses the byte order of the host"
@@ -59,14 +60,14 @@ impl Deaf {
         let length = u32::try_from(answer.len()).unwrap();
         answer[..4].copy_from_slice(&length.to_ne_bytes());
         answer[8..16].copy_from_slice(&request[8..16]);
-        // The version of the protocol, and how much may be written at once.
+        // The protocol version, and the maximum write size.
         answer[16..20].copy_from_slice(&7_u32.to_ne_bytes());
         answer[20..24].copy_from_slice(&31_u32.to_ne_bytes());
         answer[36..40].copy_from_slice(&4096_u32.to_ne_bytes());
         (&self.device).write_all(&answer).unwrap();
     }
 
-    /// From then on somebody waits for an answer.
+    /// Waits for a request, whose sender then hangs.
     pub(crate) fn wait_for_question(&self) {
         let _unanswered = self.request();
     }
@@ -79,7 +80,7 @@ impl Deaf {
     }
 }
 
-/// With the mount all who wait for it are free.
+/// Unmounting releases all processes that wait for the file system.
 impl Drop for Deaf {
     fn drop(&mut self) {
         let flags = MntFlags::MNT_FORCE | MntFlags::MNT_DETACH;

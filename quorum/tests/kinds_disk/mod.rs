@@ -1,5 +1,5 @@
-//! File systems on loop devices as resources, fenced on an emulated disk. Without root, a loop device or mkfs.ext4 the tests
-//! say so and pass.
+//! Tests of file systems on loop devices as resources, fenced on an emulated disk. Without root, a
+//! loop device or mkfs.ext4, the tests report that they are skipped, and pass.
 
 #![cfg(feature = "cluster")]
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
@@ -16,12 +16,13 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::channel;
 
-/// A loop device that is empty, a place to mount it, and a disk that can be reserved.
+/// An empty loop device, a mount point, and a disk that can be reserved.
 struct World {
     folder: PathBuf,
     device: String,
     others: Vec<String>,
-    /// Another test that starts a process in a mount namespace of its own would keep our mount.
+    /// A lock against tests that start a process in a new mount namespace, which would keep our
+    /// mount alive.
     _alone: File,
 }
 
@@ -48,7 +49,7 @@ impl World {
         })
     }
 
-    /// One more empty device.
+    /// Attaches another empty loop device.
     fn attach(&mut self, name: &str) -> String {
         let device = loop_device(&self.folder.join(name)).unwrap();
         self.others.push(device.clone());
@@ -66,7 +67,8 @@ impl World {
         )
     }
 
-    /// The file system under this assignment, on a node that is a nexus of the disk.
+    /// Creates the file system resource for this assignment, on a node that is the given nexus of
+    /// the disk.
     fn kind(&self, nexus: &str, assignment: &str, more: &[(&str, &str)]) -> Box<dyn Kind> {
         filesystem::new(self.place(nexus, assignment, more)).unwrap()
     }
@@ -90,17 +92,17 @@ impl World {
         place
     }
 
-    /// A process that is in the file system.
+    /// Starts a process whose working directory is in the file system.
     fn keeper(&self) -> Keeper {
         Keeper::start(&[], &self.at())
     }
 }
 
-/// A process that stays in a folder until it is dropped.
+/// A process that stays in a directory until it is dropped.
 struct Keeper(Child);
 
 impl Keeper {
-    /// Started by another program, such as `unshare` with its arguments.
+    /// Starts the process through the wrapper command `by`, such as `unshare` with its arguments.
     fn start(by: &[&str], folder: &Path) -> Self {
         let line = ["sh", "-c", "echo in; exec sleep 1000"];
         let words = [by, &line].concat();
@@ -122,7 +124,7 @@ impl Keeper {
         self.0.try_wait().unwrap().is_none()
     }
 
-    /// Waits for its end, which is near.
+    /// Waits for the process's imminent exit, and returns whether it was killed.
     fn was_killed(mut self) -> bool {
         !self.0.wait().unwrap().success()
     }
@@ -159,7 +161,7 @@ fn run(program: &str, arguments: &[&str]) -> Option<String> {
     output.status.success().then_some(said)
 }
 
-/// As a monitor does it: what does not start is cleared.
+/// Starts the resource and, like a monitor, clears it if the start fails.
 fn start(kind: &mut dyn Kind) -> Result<Vec<String>, String> {
     let mut told = Vec::new();
     let started = kind.start(&mut |words| told.push(words.to_owned()));
@@ -169,7 +171,8 @@ fn start(kind: &mut dyn Kind) -> Result<Vec<String>, String> {
     started.map(|()| told).map_err(|trouble| trouble.0)
 }
 
-/// A stop waits for ever, and reports once a second what is in its way.
+/// Stops the resource, with a limit: a stop would wait forever, reporting once a second what blocks
+/// it.
 fn stop(kind: &mut dyn Kind) -> Result<(), String> {
     let mut reports = 0;
     let stopped = kind.stop(&mut |why| {
@@ -188,7 +191,7 @@ fn is_mounted_on(at: &Path) -> bool {
     mounts.contains(at.to_str().unwrap())
 }
 
-/// Neither is this file system mounted anywhere, nor does anything of it live.
+/// Returns whether the device's file system is neither mounted anywhere nor otherwise still in use.
 fn is_free(device: &str) -> bool {
     !in_use::is_claimed(Path::new(device)).unwrap()
 }
@@ -241,7 +244,7 @@ fn whoever_has_lost_the_disk_notices_and_cannot_take_it_back() {
     };
     let mut a = world.kind("a", "1.7", &[("format", "ext4")]);
     start(&mut *a).unwrap();
-    // The other node has a kernel and a view of the disk of its own.
+    // A second device stands in for the other node's own kernel and view of the disk.
     let (device, at) = (world.attach("other"), world.folder.join("other-srv"));
     let other = [
         ("disk", device.as_str()),
@@ -278,7 +281,7 @@ fn a_file_system_that_takes_no_writes_after_an_error_has_failed_and_starts_again
     page.sync_all().unwrap();
     drop(page);
     a.check(false).unwrap();
-    // As if the disk had refused a write of its journal. Some kernels show it as writable all the same.
+    // Simulate a refused journal write. Some kernels still show the file system as writable.
     run(
         "mount",
         &["-o", "remount,abort", world.at().to_str().unwrap()],
@@ -316,7 +319,7 @@ fn a_stop_names_whoever_is_in_the_way_and_a_clear_ends_it() {
         "{told}"
     );
     assert!(is_mounted(&world), "never by halves");
-    // The time for the stop is over.
+    // The stop times out.
     world.kind("a", "1.7", &[]).clear().unwrap();
     assert!(!is_mounted(&world));
     assert!(keeper.was_killed());
@@ -408,7 +411,7 @@ fn the_kernel_finds_the_room_behind_the_log() {
         file.write_all_at(&part, at).unwrap();
     }
     file.sync_all().unwrap();
-    // Written past the device, as another node would.
+    // The table was written bypassing the device, as another node would write it.
     run("blockdev", &["--flushbufs", &disk]).unwrap();
     let found = partitions::rest_of(Path::new(&disk)).unwrap();
     assert_eq!(found, Some(PathBuf::from(format!("{disk}p2"))));
@@ -431,12 +434,12 @@ fn a_start_that_is_refused_harms_nobody_who_uses_the_disk() {
             refused.contains("is still in use on this host"),
             "{refused}"
         );
-        // Another process does that, and a later monitor again.
+        // Another process clears the resource, and a later monitor does so again.
         kind().clear().unwrap();
         kind().clear().unwrap();
     }
     assert!(bystander.lives() && is_mounted_on(&elsewhere));
-    // Nor was the disk reserved for a group that does not have it.
+    // The refused start has not reserved the disk either.
     let free = ("at", elsewhere.to_str().unwrap());
     let refused = world.kind("b", "1.6", &[free]).restore().unwrap_err().0;
     assert!(refused.contains("is not reserved"), "{refused}");
@@ -447,7 +450,7 @@ fn what_somebody_else_has_mounted_since_is_left_alone() {
     let Some(world) = World::new() else { return };
     let mut a = world.kind("a", "1.7", &[("format", "ext4"), ("fence", "none")]);
     start(&mut *a).unwrap();
-    // An administrator takes it away by hand, and looks at it elsewhere.
+    // An administrator unmounts the file system by hand, and mounts it elsewhere.
     let elsewhere = world.folder.join("other-srv");
     fs::create_dir(&elsewhere).unwrap();
     run("umount", &[world.at().to_str().unwrap()]).unwrap();
@@ -493,7 +496,7 @@ fn who_cannot_let_it_go_and_does_not_use_it_lives_on() {
     }
     let mut a = world.kind("a", "1.7", &[("format", "ext4")]);
     start(&mut *a).unwrap();
-    // What a namespace of other users was made with cannot be taken away from it.
+    // Mounts that a user namespace has inherited are locked, and cannot be removed from it.
     let locked = ["unshare", "--user", "--map-root-user", "--mount"];
     let mut bystander = Keeper::start(&locked, Path::new("/"));
     let user = Keeper::start(&locked, &world.at());
@@ -505,7 +508,7 @@ fn who_cannot_let_it_go_and_does_not_use_it_lives_on() {
     };
     let mounts = format!("/proc/{}/mountinfo", bystander.0.id());
     assert!(read_only(fs::read_to_string(mounts).unwrap()));
-    // What it remembers of the disk is old when another node has written there.
+    // The remaining mount's cache would be stale if another node had written to the disk.
     let refused = start(&mut *world.kind("a", "1.9", &[])).unwrap_err();
     assert!(
         refused.contains("is still in use on this host"),
@@ -583,7 +586,8 @@ fn ntfs_is_mounted_by_what_there_is_also_after_a_crash() {
     let Some(world) = World::new() else { return };
     let mut a = world.kind("a", "1.7", &[("format", "ntfs")]);
     if run("mkfs.ntfs", &["--version"]).is_none() {
-        // Nothing is made that could not be mounted, or the program is named that is missing.
+        // Either nothing is created because it could not be mounted, or the error names the missing
+        // program.
         let missing = start(&mut *a).unwrap_err();
         assert!(missing.contains("ntfs-3g"), "{missing}");
         return test_support::skip("it needs mkfs.ntfs");
@@ -594,7 +598,7 @@ fn ntfs_is_mounted_by_what_there_is_also_after_a_crash() {
     fs::write(&page, "kept").unwrap();
     File::open(&page).unwrap().sync_all().unwrap();
     fs::write(world.at().join("late"), "perhaps").unwrap();
-    // As the disk is when its node loses power.
+    // Capture the disk as a power loss of its node would leave it.
     let crashed = world.folder.join("crashed");
     fs::copy(world.folder.join("image"), &crashed).unwrap();
     stop(&mut *a).unwrap();

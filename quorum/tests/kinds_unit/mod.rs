@@ -1,5 +1,6 @@
-//! Services of a real systemd as resources. Each test has a host of its own (`host.sh`), on which the part of it runs that is
-//! marked as ignored. Without root, cgroup2 or systemd it says so and passes.
+//! Tests of real systemd services as resources. Each test starts its own host (`host.sh`), and runs
+//! its `#[ignore]`d counterpart there. Without root, cgroup2 or systemd, the tests report that they
+//! are skipped, and pass.
 
 #![cfg(feature = "cluster")]
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
@@ -11,7 +12,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-/// Runs an ignored test of this program on a host of its own; none where there can be no host.
+/// Runs an ignored test of this program on its own host. Returns `None` if no host can be created.
 fn on_a_host(test: &str, shared: &Path) -> Option<Output> {
     let program = std::env::current_exe().unwrap();
     let has = |path| Path::new(path).exists();
@@ -33,7 +34,7 @@ fn on_a_host(test: &str, shared: &Path) -> Option<Output> {
     Some(ended.unwrap())
 }
 
-/// The folder with this program and with the files of tests.
+/// Returns the directory that contains this program and the tests' files.
 fn built() -> &'static Path {
     Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap()
 }

@@ -1,4 +1,5 @@
-//! Services that are more than one unit with its processes, or that systemd would look after in a way of its own.
+//! Tests of services that consist of more than one unit and its processes, or that systemd manages
+//! in a special way.
 
 use super::on_host::{
     BEATS, adopted, beats, commands, kind, make, shared, stands_still, start, systemctl, until,
@@ -20,7 +21,8 @@ fn kill(process: &str) {
     assert!(killed.unwrap().success());
 }
 
-/// As PostgreSQL's packages have it: one unit that does nothing, and another for each database.
+/// An umbrella unit as in PostgreSQL's packages: it does nothing itself, and each database has its
+/// own unit.
 const WHOLE: &str = "[Service]\n\
     Type=oneshot\n\
     RemainAfterExit=yes\n\
@@ -51,7 +53,7 @@ fn what_does_the_work_of_a_service_is_watched_and_frozen() {
 
     let mut service = kind("whole");
     start(&mut *service);
-    // As the monitor does.
+    // Use a separate instance, as the monitor does.
     let mut attendant = kind("whole");
     for _ in 0..2 {
         attendant.silence().unwrap();
@@ -74,14 +76,15 @@ fn what_does_the_work_of_a_service_is_watched_and_frozen() {
     start(&mut *service);
     until_it_beats();
 
-    // It has stopped when the work has.
+    // The stop is complete only when the member unit has stopped.
     service.stop(&mut |_| {}).unwrap();
     assert!(commands().ends_with("ended\n"), "{}", commands());
     let ended = commands();
     systemctl(&["start", "part@1"]);
     assert!(!is_active("part@1"), "where its group is not");
 
-    // Without its right no command of it is run, also where it has no process of its own.
+    // Without the right to run, none of the service's commands runs, even for a unit with no
+    // process of its own.
     start(&mut *service);
     until_it_beats();
     attendant.silence().unwrap();
@@ -93,7 +96,8 @@ fn what_does_the_work_of_a_service_is_watched_and_frozen() {
     until_it_beats();
     service.stop(&mut |_| {}).unwrap();
 
-    // One that is broken is told of, and the others run. Nobody misses one that has nothing to do here.
+    // A broken member unit is reported while the others run. One whose condition is not met is
+    // ignored.
     let links = "/etc/systemd/system/whole.service.wants";
     for (unit, text) in [
         (
@@ -134,7 +138,7 @@ fn what_does_the_work_of_a_service_is_watched_and_frozen() {
     until_it_beats();
 }
 
-/// One process waits for what it has put into a scope, and the other has left that alone.
+/// A service that starts two scopes: it waits for one, and detaches the other.
 const SCOPED: &str = "[Service]\n\
     ExecStart=/bin/sh -c 'systemd-run --scope --quiet SHARED/beat one & \
         (setsid systemd-run --scope --quiet SHARED/beat two &) ; wait'\n";
@@ -150,7 +154,7 @@ fn what_a_service_has_put_into_scopes_stands_still_with_it() {
     fs::write(&beat, script).unwrap();
     Command::new("chmod").arg("+x").arg(&beat).status().unwrap();
     make("scoped.service", SCOPED);
-    // Somebody else's scope is nobody's business.
+    // An unrelated scope must be left alone.
     let other = ["--scope", "--quiet", "--unit=other", "sleep", "1000"];
     let mut other = Command::new("systemd-run").args(other).spawn().unwrap();
 
@@ -178,7 +182,7 @@ fn what_a_service_has_put_into_scopes_stands_still_with_it() {
     assert!(stands_still());
     start(&mut *service);
     both_beat();
-    // As it does every few seconds.
+    // The worker runs this check every few seconds.
     service.check(false).unwrap();
     attendant.silence().unwrap();
     let before = beats().len();
@@ -189,7 +193,7 @@ fn what_a_service_has_put_into_scopes_stands_still_with_it() {
     other.wait().unwrap();
 }
 
-/// It listens to nothing by itself.
+/// A service that gets its listening socket from systemd.
 const BY_SOCKET: &str = "[Service]\n\
     ExecStart=/bin/sh -c '[ \"$LISTEN_FDS\" = 1 ] || exit 3; while :; do echo $$$$ >>SHARED/beats; sleep 0.005; done'\n";
 
@@ -219,7 +223,7 @@ fn a_service_that_its_socket_starts_listens_where_its_group_is() {
         service.stop(&mut |_| {}).unwrap();
         assert!(!is_active("asked.socket"));
     }
-    // It runs without one.
+    // The service keeps running without its socket, which must fail the check.
     start(&mut *service);
     systemctl(&["stop", "asked.socket"]);
     let why = service.check(false).unwrap_err().to_string();
@@ -231,7 +235,7 @@ fn a_service_that_its_socket_starts_listens_where_its_group_is() {
     release("asked").unwrap();
 }
 
-/// Its stop only sends a signal, and the daemon takes a moment to end.
+/// An init script whose stop only sends a signal, after which the daemon takes a moment to exit.
 const SCRIPT: &str = "#!/bin/sh\n\
     ### BEGIN INIT INFO\n\
     # Provides: oldd\n\
@@ -270,7 +274,7 @@ fn a_service_that_is_only_an_init_script_becomes_a_resource() {
     let process = fs::read_to_string("/run/oldd.pid").unwrap();
     kill(process.trim());
     until("its end is noticed", || service.check(false).is_err());
-    // To systemd it counts as started still, until that is cleared away.
+    // systemd considers the service started until it is cleared.
     service.clear().unwrap();
     start(&mut *service);
     service.check(false).unwrap();
@@ -291,7 +295,7 @@ fn systemd_starts_nothing_again_behind_the_back_of_the_cluster() {
     assert_eq!(systemctl(&["show", "-P", "NRestarts", "ends"]), "0");
     assert_eq!(commands(), "begins\n");
 
-    // One that is over when its commands are is online all the same.
+    // A oneshot service counts as online even after its commands have finished.
     let once = "[Service]\nType=oneshot\nExecStart=/bin/sh -c 'echo once >>SHARED/commands'\n";
     make("once.service", once);
     let mut service = kind("once");
@@ -319,12 +323,12 @@ fn a_service_runs_on_while_systemd_cannot_be_asked() {
     for thorough in [false, true, false] {
         service.check(thorough).unwrap();
     }
-    // Every node of a rolling update is asked whether it could run it.
+    // During a rolling update, every node is asked whether it could run the service.
     service.fits().unwrap();
     until_it_beats();
     assert_eq!(beats().last(), Some(&process), "it is the same process");
 
-    // Its processes say how it is, and who is to start it waits.
+    // Without the bus, checks rely on the service's processes, and a start waits.
     kill(&process);
     until("its end is noticed", || service.check(false).is_err());
     let starter = std::thread::spawn(|| kind("beats").start(&mut |_| {}));

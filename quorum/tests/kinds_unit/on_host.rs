@@ -1,4 +1,4 @@
-//! What runs on the host: its process 1 is a systemd that nobody else has.
+//! The tests that run on the test host, whose process 1 is a private systemd.
 
 use quorum::kinds::unit::{self, adopt, exists, release};
 use quorum::kinds::{Kind, Place};
@@ -8,10 +8,10 @@ use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
 
-/// The variable with a folder of this host in which services write.
+/// The environment variable that names the directory in which services write.
 pub(crate) const SHARED: &str = "QUORUM_TEST_SHARED";
 
-/// Writes a line every few milliseconds, and systemd would restart it whatever happens.
+/// A service that writes a line every few milliseconds, and that systemd would always restart.
 pub(super) const BEATS: &str = "[Service]\n\
     ExecStart=/bin/sh -c 'while :; do echo $$$$ >>SHARED/beats; sleep 0.005; done'\n\
     Restart=always\n\
@@ -50,7 +50,7 @@ pub(super) fn start(kind: &mut dyn Kind) -> Vec<String> {
     told
 }
 
-/// What it has told people, or why it does not work.
+/// Adopts the service. Returns the messages for the operator, or the error.
 pub(super) fn adopted(service: &str) -> Result<Vec<String>, String> {
     let mut told = Vec::new();
     let done = adopt(service, "web", &mut |words| told.push(words.to_owned()));
@@ -77,7 +77,7 @@ pub(super) fn until_it_beats() {
     until("it beats", || beats().len() > before + 2);
 }
 
-/// Nothing is written while another process has been given as much time again and again.
+/// Returns whether the service writes nothing while other processes are scheduled repeatedly.
 pub(super) fn stands_still() -> bool {
     let before = beats().len();
     for _ in 0..20 {
@@ -107,7 +107,7 @@ fn a_service_runs_under_the_cluster_alone() {
     );
     assert_eq!(systemctl(&["show", "-P", "Restart", "beats@sales"]), "no");
 
-    // Where its group is not nobody starts it.
+    // The service cannot be started on a node that does not run its group.
     systemctl(&["stop", "beats@sales"]);
     systemctl(&["start", "beats@sales"]);
     assert_eq!(systemctl(&["is-active", "beats@sales"]), "inactive");
@@ -128,7 +128,7 @@ fn a_service_runs_under_the_cluster_alone() {
         assert_eq!(beats().last(), Some(&process), "it is the same process");
     }
 
-    // Nobody but the cluster starts it again.
+    // Only the cluster restarts the service.
     Command::new("kill")
         .args(["-KILL", &process])
         .status()
@@ -157,7 +157,7 @@ fn a_service_runs_under_the_cluster_alone() {
     );
 }
 
-/// A unit with every command that systemd may run for it, each of which says so.
+/// A unit with every command that systemd may run for it, each of which logs that it ran.
 const COMMANDS: &str = "[Service]\n\
     ExecStart=/bin/sh -c 'trap exit TERM; while :; do echo $$$$ >>SHARED/beats; sleep 0.005; done'\n\
     ExecReload=/bin/sh -c 'echo reload >>SHARED/commands'\n\
@@ -168,14 +168,15 @@ pub(super) fn commands() -> String {
     fs::read_to_string(shared("commands")).unwrap_or_default()
 }
 
-/// Process 1 answers, whatever it was asked before.
+/// Asserts that systemd still responds, regardless of earlier requests.
 fn systemd_answers() {
     let asked = ["10", "systemctl", "is-active", "dbus.socket"];
     let answer = Command::new("timeout").args(asked).output().unwrap();
     assert_eq!(String::from_utf8_lossy(&answer.stdout), "active\n");
 }
 
-/// systemd 256 and later waits for a command to begin, and starts it within the control group of its unit.
+/// systemd 256 and later waits for a command to begin, and starts it within the control group of
+/// its unit.
 #[test]
 #[ignore = "another test runs it on a host of its own"]
 fn systemd_runs_no_command_for_a_frozen_service_and_waits_for_none() {
@@ -201,13 +202,13 @@ fn systemd_runs_no_command_for_a_frozen_service_and_waits_for_none() {
     assert_eq!(systemctl(&["is-active", "beats"]), "failed");
     assert_eq!((beats().len(), commands().as_str()), (before, "reload\n"));
 
-    // Another life ends in good order, on a node with the right to it.
+    // A new incarnation stops cleanly on a node that has the right to run it.
     start(&mut *service);
     until_it_beats();
     service.stop(&mut |_| {}).unwrap();
     assert_eq!(commands(), "reload\nstop\nstop-post\n");
 
-    // What is cleared away has lost its right.
+    // A service that is cleared has lost its right, so its stop commands do not run.
     start(&mut *service);
     until_it_beats();
     service.clear().unwrap();
@@ -217,7 +218,8 @@ fn systemd_runs_no_command_for_a_frozen_service_and_waits_for_none() {
     assert_eq!(commands(), "reload\nstop\nstop-post\n");
 }
 
-/// systemd goes on to the next command when this one has ended, whether by itself or by force.
+/// A unit that starts in two steps. systemd runs the second once the first has exited, even if it
+/// was killed.
 const IN_STEPS: &str = "[Service]\n\
     ExecStartPre=-/bin/sh -c 'echo begins >>SHARED/commands; until [ -e SHARED/go-on ]; do sleep 0.01; done'\n\
     ExecStart=/bin/sh -c 'while :; do echo $$$$ >>SHARED/beats; sleep 0.005; done'\n";
@@ -245,7 +247,8 @@ fn a_service_that_stands_still_before_it_has_started_never_does() {
     until_it_beats();
 }
 
-/// The drop-in of the first release, under which a service runs on when a newer program takes over.
+/// The drop-in of the first release, under which a service keeps running when a newer program takes
+/// over.
 const FIRST_DROP_IN: &str = "# Made by qctl while beats.service is a resource of the group web.\n\
     [Unit]\n\
     After=qctl.service\n\
@@ -282,12 +285,12 @@ fn a_service_runs_on_when_a_newer_program_takes_over() {
     }
     assert_eq!(beats().last(), Some(&process), "it is the same process");
     assert_eq!(commands(), "");
-    // The worker of the earlier program finds its own drop-in as it was.
+    // The earlier program's worker must find its drop-in unchanged.
     let there = fs::read_to_string(folder.join("zz-qctl.conf")).unwrap();
     assert_eq!(there, FIRST_DROP_IN);
 }
 
-/// Puts itself into a group of its own below that of the unit, and forks all the time.
+/// A service that moves itself into a child of the unit's control group, and forks constantly.
 const DIVIDED: &str = "[Service]\n\
     Delegate=yes\n\
     ExecStart=/bin/sh -c 'own=/sys/fs/cgroup$(sed -n s/^0:://p /proc/self/cgroup)/own; mkdir $own; echo 0 >$own/cgroup.procs; \
@@ -327,7 +330,7 @@ type End = dyn Fn(&mut dyn Kind);
 #[test]
 #[ignore = "another test runs it on a host of its own"]
 fn a_frozen_service_runs_no_more_code_whoever_stops_it() {
-    // It would take its time to end, and write on.
+    // This service ignores SIGTERM, so it would keep writing during a stop.
     let stubborn = BEATS.replace("'while", "'trap : TERM; while");
     make("beats.service", &stubborn);
     let by_hand = |verb: &'static str| {
@@ -375,7 +378,7 @@ fn the_host_shuts_down_while_it_is_frozen() {
     service.silence().unwrap();
     fs::copy(shared("beats"), shared("frozen")).unwrap();
     systemctl(&["poweroff", "--no-block"]);
-    // Whoever silenced it lives until the host is gone.
+    // The process that silenced the service stays alive until the host is gone.
     loop {
         sleep(Duration::from_secs(1));
     }
@@ -418,7 +421,7 @@ fn what_starts_with_the_machine_is_told() {
         why.starts_with("umbrella.service starts beats.service with the machine"),
         "{why}"
     );
-    // Whoever cleans up behind a start that was refused ends nothing that ran before.
+    // Cleaning up after a refused start must not stop a service that was already running.
     assert_eq!(kind("beats").start(&mut |_| {}).unwrap_err().0, why);
     kind("beats").silence().unwrap();
     kind("beats").clear().unwrap();

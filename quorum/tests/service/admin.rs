@@ -90,7 +90,7 @@ fn a_typed_request_is_read_as_it_was_sent() {
     });
     let client = &service.client;
     let post = |path: &str, body: &Value| client.post::<Value>(path, body, BOUND);
-    // The name in the path counts, whatever the body says.
+    // The name in the path overrides the one in the body.
     let body = json!({ "to": "b", "group": "another", "reason": "why", "unknown": 1 });
     let moved = post("/groups/web/move", &body).unwrap();
     assert_eq!(moved, json!({ "group": "web", "to": "b" }));
@@ -249,7 +249,7 @@ fn requests_of_other_programs_get_clear_refusals() {
     }
 }
 
-/// Any user that is not root.
+/// The id of an arbitrary unprivileged user.
 const NOBODY: u32 = 65534;
 
 #[test]
@@ -283,7 +283,7 @@ fn connections_that_another_user_forgets_leave_room_for_operators() {
     assert!(lines.any(|line| line.ends_with("crowded")));
     let answer: Value = AdminClient::new(&socket).get("/", &[], BOUND).unwrap();
     assert_eq!(answer, "here");
-    // It goes when its standard input ends.
+    // The child exits when its standard input is closed.
     drop(crowd.stdin.take());
     assert!(crowd.wait().unwrap().success());
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 const HEARTBEAT: Duration = Duration::from_millis(20);
 
-/// A node that sends its heartbeats to whomever it knows.
+/// A node that sends heartbeats to all its peers.
 struct Node {
     identity: Arc<Identity>,
     beats: Arc<Beats>,
@@ -83,7 +83,7 @@ impl Node {
         self.beats.send_all(vec![datagram]).unwrap();
     }
 
-    /// Where the datagram with this turn has come from, each time that it has come.
+    /// Returns the source address of each received copy of the datagram with this turn.
     fn heard_over(&self, turn: u64) -> Vec<SocketAddr> {
         self.seen.wait("what has come", |events| {
             let ways = events.iter().filter_map(|event| match event {
@@ -165,7 +165,8 @@ fn networks_that_work_carry_datagrams_in_turn() {
     let b = Node::at(&["127.0.1.2:0", "127.0.2.2:0"], new_identity(), b"b");
     a.knows(&[(2, &b)]);
     b.knows(&[(1, &a)]);
-    // On a busy machine a network seems silent for a moment, and each carries everything.
+    // Retry, because on a busy machine a network can briefly seem down, and then every network
+    // carries every datagram.
     let came_in_turn = (0..500_u64).any(|pair| {
         let turns = [2 * pair, 2 * pair + 1];
         turns.iter().for_each(|turn| a.tells(2, *turn));
@@ -176,11 +177,12 @@ fn networks_that_work_carry_datagrams_in_turn() {
     assert!(came_in_turn);
 }
 
-/// A network between two nodes that can be cut: packets to it go to `node`, and its answers to whoever called.
+/// A relay between two nodes that can be cut. It forwards packets to `node`, and that node's
+/// replies to the last sender.
 struct Network {
     address: SocketAddr,
     is_cut: Arc<AtomicBool>,
-    /// What `node` sends is lost.
+    /// Whether packets from `node` are dropped.
     is_mute: Arc<AtomicBool>,
     has_ended: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
@@ -242,7 +244,7 @@ fn a_network_that_was_cut_is_told_and_works_again_when_it_is_whole() {
     a.beats
         .set_peers(Peers::from([(NodeNumber(2), to_b)]))
         .unwrap();
-    // The other one is told no address, and answers where it is called from.
+    // Node b has no address for a, and replies to the source address.
     let to_a = peer(&a, Vec::new());
     b.beats
         .set_peers(Peers::from([(NodeNumber(1), to_a)]))
@@ -297,7 +299,7 @@ fn a_network_that_works_in_one_direction_is_told_at_both_ends() {
         node.seen
             .wait_for("the silence", works(false, network.address));
     }
-    // It still hears the other one.
+    // Node b still receives a's heartbeats.
     b.forget();
     b.hears(1, b"a");
 }
@@ -340,7 +342,7 @@ fn a_node_that_was_removed_is_not_heard_until_it_is_a_member_again() {
     b.forget();
     a.beats.set_peers(Peers::new()).unwrap();
     let heard = a.heard();
-    // It calls again with the same key, and would be let in by a session that is resumed.
+    // Node b reconnects with the same key. A resumed session would wrongly let it in.
     b.is_refused();
     b.forget();
     b.is_refused();
@@ -364,7 +366,7 @@ fn two_machines_under_one_key_are_told_apart_by_their_addresses() {
     a.seen.wait_for("the clone's address", |event| {
         matches!(event, BeatEvent::Received(beat) if beat.address == from_clone && beat.bytes == b"clone")
     });
-    // And the clone takes no turn away from the other one.
+    // The clone must not divert any turn's datagram from the original.
     let mut whole = 0;
     let hears_all = (0..500_u64).any(|round| {
         let mut turns = 4 * round..4 * round + 4;

@@ -16,7 +16,7 @@ fn tell(journal: &Journal, text: &str) -> u64 {
     })
 }
 
-/// The numbers of all events behind this one that are there now.
+/// Returns the numbers of all available events after `after`.
 fn numbers(journal: &Journal, after: u64) -> Vec<u64> {
     let mut reader = journal.reader(after);
     std::iter::from_fn(|| reader.next(SOON))
@@ -103,7 +103,7 @@ fn half_a_line_and_foreign_lines_cost_nothing_but_themselves() {
 fn a_journal_without_a_disk_goes_on_in_memory_and_says_so() {
     let folder = Folder::new();
     let journal = Journal::open(folder.path()).unwrap();
-    // The file is made with the first event; this one meets a full device.
+    // The file is opened for the first event, whose write then hits a full device.
     std::os::unix::fs::symlink("/dev/full", folder.path().join("events")).unwrap();
     tell(&journal, "one");
     let until = std::time::Instant::now() + super::BOUND;

@@ -11,7 +11,7 @@ use std::time::Duration;
 const QUARTER: Duration = Duration::from_secs(900);
 const BOUND: Duration = super::BOUND;
 
-/// A member that lets in whoever is invited and says "please".
+/// A member that admits any invited joiner whose request is "please".
 struct Member {
     identity: Arc<Identity>,
     records: Records,
@@ -50,12 +50,13 @@ impl Member {
         let token = self
             .invitations
             .invite(now(), open_for, addresses, fingerprint);
-        // As it comes through a pipe.
+        // Round-trip the token through text, as a pipe would.
         token.unwrap().to_string().parse().unwrap()
     }
 }
 
-/// As many machines as a cluster may have join within a moment, as a playbook makes them. One more waits for its turn.
+/// The maximum number of nodes join concurrently, as under a playbook. One more has to wait for its
+/// turn.
 #[test]
 fn all_nodes_of_a_cluster_join_at_once() {
     const ALL: usize = 64;
@@ -78,7 +79,7 @@ fn all_nodes_of_a_cluster_join_at_once() {
     std::thread::scope(|scope| {
         let patient = || {
             let join = joins(BOUND);
-            // A failure would otherwise show only as a guest that never came.
+            // A failure would otherwise show only as a joiner that never arrived.
             scope.spawn(move || join().expect("it is let in"))
         };
         let all: Vec<_> = (0..ALL).map(|_| patient()).collect();
@@ -86,7 +87,7 @@ fn all_nodes_of_a_cluster_join_at_once() {
             .map(|_| came.recv_timeout(BOUND).unwrap())
             .collect();
         let last = patient();
-        // It learns that it has to wait only if its patience outlasts one handshake.
+        // A joiner learns that it has to wait only if its timeout outlasts one handshake.
         let mut patiences = (0..6).map(|doublings| Duration::from_millis(300 << doublings));
         let is_crowded = |within| matches!(joins(within)().unwrap_err(), JoinError::Crowded);
         assert!(patiences.any(is_crowded));

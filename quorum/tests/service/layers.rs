@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-/// From the bottom to the top.
+/// The modules of each layer, from bottom to top.
 const LAYERS: [&[&str]; 7] = [
     &["host"],
     &["arbiter", "block", "log", "lun"],

@@ -1,6 +1,7 @@
-//! The parts of the cluster service on real sockets of loopback, real files and the real clock.
+//! Tests of the cluster service's parts, with real loopback sockets, real files and the real clock.
 //!
-//! No test asserts a time: each waits for events, and what it demands holds however slow the host is.
+//! No test asserts a duration. Each waits for events, and its assertions hold however slow the host
+//! is.
 
 #![cfg(feature = "cluster")]
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
@@ -24,10 +25,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
-/// Longer than anything takes on the slowest host.
+/// A timeout longer than anything takes on the slowest host.
 const BOUND: Duration = Duration::from_secs(60);
 
-/// A folder for one test, gone when the test ends.
+/// A temporary directory that is removed when the test ends.
 struct Folder(PathBuf);
 
 impl Folder {
@@ -51,13 +52,12 @@ impl Drop for Folder {
     }
 }
 
-/// A new key.
 fn new_identity() -> Arc<Identity> {
     let folder = Folder::new();
     Arc::new(Identity::open_or_make(folder.path()).unwrap())
 }
 
-/// What a callback was told, for a test that waits for some of it.
+/// Collects the events that a callback receives, so that a test can wait for them.
 struct Seen<T>(Arc<(Mutex<Vec<T>>, Condvar)>);
 
 impl<T> Clone for Seen<T> {
@@ -76,13 +76,13 @@ impl<T: std::fmt::Debug> Seen<T> {
         self.0.1.notify_all();
     }
 
-    /// How many events there were.
+    /// Counts the matching events.
     fn count(&self, is_counted: impl Fn(&T) -> bool) -> usize {
         let events = self.0.0.lock().unwrap();
         events.iter().filter(|event| is_counted(event)).count()
     }
 
-    /// Waits until `found` finds something in all that was told.
+    /// Waits until `found` returns a value for the collected events.
     fn wait<R>(&self, what: &str, mut found: impl FnMut(&mut Vec<T>) -> Option<R>) -> R {
         let until = Instant::now() + BOUND;
         let mut events = self.0.0.lock().unwrap();
@@ -97,7 +97,7 @@ impl<T: std::fmt::Debug> Seen<T> {
         }
     }
 
-    /// Waits for one such event.
+    /// Waits for a matching event.
     fn wait_for(&self, what: &str, is_wanted: impl Fn(&T) -> bool) {
         self.wait(what, |events| events.iter().any(&is_wanted).then_some(()));
     }

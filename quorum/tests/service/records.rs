@@ -11,7 +11,7 @@ struct Node {
     identity: Arc<Identity>,
     records: Records,
     seen: Seen<RecordEvent>,
-    /// Whoever holds it makes this node slow.
+    /// Holding this lock stalls the node's handling of received messages.
     gate: Arc<Mutex<()>>,
 }
 
@@ -73,7 +73,7 @@ impl Node {
         });
     }
 
-    /// Waits for so many messages, and takes them.
+    /// Waits for `count` messages, and takes them.
     fn receives(&self, count: usize) -> Vec<Vec<u8>> {
         self.seen.wait("messages", |events| {
             let is_message = |event: &RecordEvent| matches!(event, RecordEvent::Received { .. });
@@ -123,7 +123,7 @@ fn a_slow_node_fills_its_outbox_and_no_more_and_tells_when_there_is_room() {
     let mut sent = 0;
     {
         let _slow = b.gate.lock().unwrap();
-        // The transport takes a little more now and then: only the first refusal is sure.
+        // The transport occasionally accepts a little more, so only the first refusal is reliable.
         let refused = loop {
             match a.records.send(B, message.clone()) {
                 Ok(()) => sent += 1,

@@ -1,4 +1,4 @@
-//! The copy of the database on a node's disk.
+//! Tests of the database replica on a node's disk.
 
 use super::{Folder, Seen};
 use quorum::service::store::{Store, StoreNotice, StoreWriter};
@@ -8,7 +8,7 @@ use quorum_core::update::Record;
 
 const CLUSTER: ClusterId = ClusterId([7; 16]);
 
-/// The next transaction of a database: it sets one key.
+/// Returns the database's next transaction, which sets one key.
 fn next(database: &Database, cluster: ClusterId, text: &str) -> Record {
     let previous = database.position();
     let effects = vec![Effect::Set(
@@ -37,7 +37,7 @@ fn next(database: &Database, cluster: ClusterId, text: &str) -> Record {
     Record::of(transaction).unwrap()
 }
 
-/// Applies some transactions to a database and keeps them.
+/// Applies some transactions to a database and stores them.
 fn fill(store: &mut Store, database: &mut Database, cluster: ClusterId, texts: &[&str]) {
     for text in texts {
         let record = next(database, cluster, text);
@@ -146,7 +146,7 @@ fn a_full_file_system_is_told_once_and_loses_nothing() {
     let (mut store, mut database, _) = open(&folder);
     fill(&mut store, &mut database, CLUSTER, &["one"]);
     drop(store);
-    // Every write to this name meets a full device.
+    // Every write to this path fails with a full device.
     let new = folder.path().join("database.new");
     std::os::unix::fs::symlink("/dev/full", &new).unwrap();
     let (store, same, _) = open(&folder);

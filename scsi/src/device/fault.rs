@@ -1,10 +1,10 @@
-//! A device that meets the faults of a schedule.
+//! A device wrapper that injects the faults of a schedule.
 //!
-//! Blocks where the fault blocks (`delay`, `hang`, the timeouts), by the pause that it was given: put it
-//! inside [`super::bounded`], as a real device is.
+//! Blocking faults (`delay`, `hang` and the timeouts) block through the given pause function, so
+//! put the wrapper inside [`super::bounded`], like a real device.
 //!
-//! Never does: power cycles and nexus losses. Those belong to whoever owns the unit or the session, and a
-//! schedule with them is refused at the start instead of being ignored.
+//! The wrapper cannot inject power cycles or nexus losses; only the owner of the unit or the
+//! session can. A schedule that contains them is refused up front rather than ignored.
 
 use super::schedule::{Action, Rule, Schedule, Subject};
 use super::{Completion, Data, Device, DeviceError, ResetError};
@@ -24,27 +24,28 @@ pub struct UnfitRule {
     pub rule: Rule,
 }
 
-/// How it waits: told how long.
+/// A function that blocks for the given duration.
 pub type Pause = Box<dyn FnMut(Duration) + Send>;
 
-/// A device, its faults, and a way to wait.
+/// A device with a fault schedule and a pause function.
 pub struct Fault<D> {
     device: D,
     shared: Arc<Mutex<Shared>>,
     pause: Pause,
 }
 
-/// What all handles of one way have in common: the rules count the way's commands, and a hang is the way's.
+/// The state that all handles of one path share: rules count the commands of the whole path, and a
+/// hang affects all its handles.
 struct Shared {
     schedule: Schedule,
     hung: bool,
 }
 
-/// No fault lasts longer than this: a century stands for "for ever", and every clock can add it.
+/// The duration of a hang. A century stands in for "forever", and overflows no clock.
 const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 impl<D: Device> Fault<D> {
-    /// Puts the schedule around the device.
+    /// Wraps the device with this schedule.
     ///
     /// # Errors
     /// [`UnfitRule`] for a rule that a wrapper cannot carry out.
@@ -63,7 +64,7 @@ impl<D: Device> Fault<D> {
         }
     }
 
-    /// A further handle of the same way: it meets the faults of the one schedule.
+    /// Wraps another handle of the same path, sharing this wrapper's schedule.
     pub fn further<E: Device>(&self, device: E, pause: Pause) -> Fault<E> {
         Fault {
             device,
@@ -96,7 +97,7 @@ fn connection_gone() -> DeviceError {
     DeviceError::Transport("the connection was dropped (injected)".to_owned())
 }
 
-/// GOOD without having done anything, and zeros for data.
+/// Returns GOOD without executing anything, and fills the data-in buffer with zeros.
 fn lie(data: Data<'_>) -> Completion {
     let transferred = match data {
         Data::In(buffer) => {
@@ -255,7 +256,7 @@ mod tests {
 
     const BOUND: Duration = Duration::from_secs(1);
 
-    /// What came back, what reached the device, and how long was waited.
+    /// Returns the results, the number of commands that reached the device, and the total pause.
     fn run(schedule: &str, times: usize) -> (Vec<String>, usize, Duration) {
         let waited = Arc::new(Mutex::new(Duration::ZERO));
         let sum = Arc::clone(&waited);

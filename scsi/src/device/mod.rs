@@ -1,10 +1,11 @@
-//! Seam one: a device that executes CDBs and can be reset.
+//! The first seam: a device that executes CDBs and can be reset.
 //!
-//! Implementations: SG_IO (feature `linux`), the emulated unit (feature `emulated`, and in memory), the
-//! iSCSI initiator.
+//! Implementations: SG_IO (feature `linux`), the emulated unit (feature `emulated`, and in memory),
+//! and the iSCSI initiator.
 //!
-//! Wrappers, from the inside out: [`fault`] delays and injects what a [`schedule`] says, [`trace`] tells a
-//! listener, `bounded` keeps the caller's bound on a device that blocks.
+//! Wrappers, from the inside out: [`fault`] injects the delays and faults of a [`schedule`],
+//! [`trace`] reports commands to a listener, and `bounded` enforces the caller's timeout on a
+//! device that blocks.
 
 #[cfg(feature = "bounded")]
 pub mod bounded;
@@ -27,56 +28,56 @@ use std::time::Duration;
 pub enum Data<'a> {
     /// No data.
     None,
-    /// The device sends; it may send less than there is room for.
+    /// A buffer for data from the device, which may fill only part of it.
     In(&'a mut [u8]),
-    /// The device receives all of it.
+    /// Data for the device, which receives all of it.
     Out(&'a [u8]),
 }
 
-/// A command that came to its end with a status.
+/// A command that completed with a status.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Completion {
     /// The SAM status.
     pub status: Status,
     /// The sense data, parsed; present with CHECK CONDITION.
     pub sense: Option<Sense>,
-    /// How many bytes of the data phase moved: never more than the buffer holds.
+    /// The number of bytes transferred, which never exceeds the buffer's length.
     pub transferred: usize,
 }
 
-/// A command without a status.
+/// Why a command returned no status.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DeviceError {
-    /// Certainly not executed.
+    /// The command was certainly not executed.
     #[error("the command was not sent: {0}")]
     NotSent(Unsent),
-    /// The bound ran out. The command may have been executed, or may be later.
+    /// The command timed out. It may have been executed, or may be executed later.
     #[error("no answer within the bound; the outcome is unknown")]
     TimedOut,
-    /// The transport failed after the command had left: it may have been executed.
+    /// The transport failed after the command was sent, so it may have been executed.
     #[error("the transport failed, the outcome is unknown: {0}")]
     Transport(String),
 }
 
-/// The outcome of a reset that was not performed.
+/// Why a reset did not succeed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ResetError {
-    /// This way to the device has no such reset.
+    /// This transport does not support the reset.
     #[error("this way to the device has no such reset")]
     Unsupported,
-    /// The target says no: certainly not performed.
+    /// The target refused the reset, so it was certainly not performed.
     #[error("the target refuses it: {0}")]
     Refused(String),
-    /// The device, or its error handler, failed it.
+    /// The device or its error handler reported a failure.
     #[error("the reset failed: {0}")]
     Failed(String),
-    /// As for a command.
+    /// An error that a command could also have.
     #[error(transparent)]
     Device(#[from] DeviceError),
 }
 
-/// Made on each thread that sends commands, and dropped when that thread has ended: a priority that is set, a lock
-/// that is held for as long as a command may still be under way.
+/// Creates a value on each thread that sends commands, which is dropped when that thread exits. It
+/// can set a priority, or hold a lock for as long as a command may be in flight.
 pub type Companion = Arc<dyn Fn() -> Box<dyn Any> + Send + Sync>;
 
 /// A device that executes commands on one nexus.
@@ -92,10 +93,10 @@ pub trait Device: Send {
         bound: Duration,
     ) -> Result<Completion, DeviceError>;
 
-    /// Resets, without going on to a wider scope unless `escalate`.
+    /// Performs a reset. It escalates to a wider scope only if `escalate` is set.
     ///
     /// # Errors
-    /// [`ResetError`] when it was not, or perhaps not, performed.
+    /// [`ResetError`] when the reset was not performed, or may not have been.
     fn reset(
         &mut self,
         scope: ResetScope,
@@ -112,8 +113,8 @@ pub trait Device: Send {
         Err(ResetError::Unsupported)
     }
 
-    /// Every thread of its own that sends commands has this with it, from its next command on. Without threads of
-    /// its own there is nothing to do: the caller's is the caller's.
+    /// Attaches a companion to each of the device's own command threads, starting with its next
+    /// command. A device without threads does nothing, because the caller manages its own thread.
     fn accompany(&mut self, with: Companion) {
         drop(with);
     }

@@ -1,4 +1,4 @@
-//! A device for tests: answers from a list, and notes what it was asked.
+//! A test device that replies from a script, and records the commands that it receives.
 
 use super::{Completion, Data, Device, DeviceError, ResetError};
 use crate::reservation::ResetScope;
@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// One answer of the script.
+/// One scripted reply.
 #[derive(Clone, Debug)]
 pub(crate) enum Say {
     /// GOOD and these bytes.
@@ -22,10 +22,10 @@ pub(crate) enum Say {
     Error(DeviceError),
 }
 
-/// What it was asked: the CDB, and the data that went out, as hexadecimal.
+/// The received commands: each CDB and its outgoing data, in hexadecimal.
 pub(crate) type Asked = Arc<Mutex<Vec<String>>>;
 
-/// Answers from a list; when the list ends, with the last answer for ever.
+/// Replies from a script, and repeats the last reply once the script is exhausted.
 pub(crate) struct Scripted {
     script: VecDeque<Say>,
     last: Say,
@@ -34,12 +34,12 @@ pub(crate) struct Scripted {
 }
 
 impl Scripted {
-    /// Always GOOD with these bytes.
+    /// Creates a device that always replies GOOD with these bytes.
     pub(crate) fn good(bytes: &[u8]) -> Self {
         Self::new([Say::Good(bytes.to_vec())])
     }
 
-    /// These answers, the last one for ever.
+    /// Creates a device with these replies, the last of which repeats forever.
     pub(crate) fn new(script: impl IntoIterator<Item = Say>) -> Self {
         Self {
             script: script.into_iter().collect(),
@@ -49,12 +49,12 @@ impl Scripted {
         }
     }
 
-    /// What it was asked, shared.
+    /// Returns a shared handle to the received commands.
     pub(crate) fn asked(&self) -> Asked {
         Arc::clone(&self.asked)
     }
 
-    /// How many commands reached it, shared.
+    /// Returns a shared handle to the number of received commands.
     pub(crate) fn count(&self) -> Arc<Mutex<usize>> {
         Arc::clone(&self.count)
     }

@@ -1,6 +1,6 @@
-//! A device whose every command is told to a listener: what `qctl --trace` prints.
+//! A device wrapper that reports every command to a listener, for `qctl --trace`.
 //!
-//! Reads no clock: the time comes from outside. Data are cut to a bound, and the cut is said.
+//! The caller supplies the clock. Long data is truncated, and the trace shows where.
 
 use super::{Completion, Data, Device, DeviceError, ResetError};
 use crate::reservation::ResetScope;
@@ -8,35 +8,36 @@ use crate::wire::cdb::Cdb;
 use std::fmt;
 use std::time::Duration;
 
-/// The most bytes of one data phase that a trace keeps: a whole small parameter list, not a transfer.
+/// Maximum number of bytes of a data phase that a trace keeps: enough for a small parameter list,
+/// but not for a block transfer.
 pub const DATA_MAX: usize = 256;
 
-/// What was done.
+/// A traced operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Traced {
     /// A command.
     Command {
         /// The CDB.
         cdb: Cdb,
-        /// What went to the device, cut to [`DATA_MAX`], and its full length.
+        /// The data sent to the device, truncated to [`DATA_MAX`], and its full length.
         data_out: (Vec<u8>, usize),
-        /// What came from the device, cut to [`DATA_MAX`], and its full length.
+        /// The data received from the device, truncated to [`DATA_MAX`], and its full length.
         data_in: (Vec<u8>, usize),
-        /// How it ended.
+        /// The command's result.
         outcome: Result<Completion, DeviceError>,
     },
     /// A reset.
     Reset {
-        /// How far.
+        /// The scope of the reset.
         scope: ResetScope,
-        /// Was a wider one allowed?
+        /// Whether escalation to a wider scope was allowed.
         escalate: bool,
-        /// How it ended.
+        /// The reset's result.
         outcome: Result<(), ResetError>,
     },
     /// CLEAR TASK SET.
     ClearTaskSet {
-        /// How it ended.
+        /// The operation's result.
         outcome: Result<(), ResetError>,
     },
 }
@@ -44,18 +45,18 @@ pub enum Traced {
 /// One line of a trace.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TraceRecord {
-    /// When it began, on the clock that was given.
+    /// The start time, by the caller's clock.
     pub began: Duration,
-    /// How long it took.
+    /// The operation's duration.
     pub took: Duration,
-    /// What was done.
+    /// The operation.
     pub what: Traced,
 }
 
 /// Reads the time.
 pub type Clock = Box<dyn FnMut() -> Duration + Send>;
 
-/// Hears of every command after it ended.
+/// A callback that is invoked after every command.
 pub type Listener = Box<dyn FnMut(&TraceRecord) + Send>;
 
 /// A device and its listener.
@@ -66,7 +67,7 @@ pub struct Trace<D> {
 }
 
 impl<D: Device> Trace<D> {
-    /// Tells the listener of every command of this device.
+    /// Wraps the device, so that all its commands are reported to the listener.
     pub fn new(device: D, clock: Clock, listener: Listener) -> Self {
         Self {
             device,
@@ -152,7 +153,7 @@ impl<D: Device> Device for Trace<D> {
     }
 }
 
-/// The bytes of one data phase, sixteen to a line, each line after the prefix.
+/// Writes the bytes of one data phase in hexadecimal, sixteen per line, each line after `prefix`.
 fn hex_lines(
     f: &mut fmt::Formatter<'_>,
     prefix: &str,
@@ -168,7 +169,8 @@ fn hex_lines(
     Ok(())
 }
 
-/// As `qctl --trace` prints it: `<` for what came from the device, `>` for what went to it.
+/// Formats the record as `qctl --trace` prints it: `<` marks data from the device, and `>` data to
+/// it.
 impl fmt::Display for TraceRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let micros = self.took.as_micros();

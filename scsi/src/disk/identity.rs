@@ -1,4 +1,4 @@
-//! What a disk is: the words by which a person tells it from its neighbour.
+//! The attributes by which an operator distinguishes one disk from another.
 
 use std::fmt;
 
@@ -40,7 +40,7 @@ impl fmt::Display for Address {
     }
 }
 
-/// What a disk is. What nobody tells is `None`, never made up.
+/// A disk's identifying attributes. An unknown attribute is `None`, and is never guessed.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Identity {
     /// VENDOR IDENTIFICATION, without padding.
@@ -53,11 +53,11 @@ pub struct Identity {
     pub serial: Option<String>,
     /// The world-wide name: `naa.…`, `eui.…`, `t10.…`, `uuid.…`. Equal for every path to the disk.
     pub wwid: Option<String>,
-    /// Every world-wide name that the unit has, the one above among them; none where only that one is known.
+    /// All world-wide names of the unit, including `wwid`. Empty if only `wwid` is known.
     pub names: Vec<String>,
-    /// How it is attached: `iscsi`, `fc`, `sas`, `loop`, `tcp`, `emulated`, …
+    /// The transport: `iscsi`, `fc`, `sas`, `loop`, `tcp`, `emulated`, …
     pub transport: Option<String>,
-    /// Where it is attached.
+    /// The SCSI address on this host.
     pub address: Option<Address>,
     /// Number of logical blocks.
     pub block_count: Option<u64>,

@@ -1,4 +1,4 @@
-//! A disk by its name, whatever stands behind it: one value for `qctl` and for the arbiter.
+//! Opens a disk by name, whatever its backend, as one type for both `qctl` and the arbiter.
 //!
 //! | name | opened by | feature |
 //! |---|---|---|
@@ -8,8 +8,8 @@
 //!
 //! Invariants:
 //! * a [`Disk`] has at least one path, and all its paths lead to one logical unit;
-//! * opening changes nothing on the disk, sends at most INQUIRY, and returns within the bound;
-//! * every path keeps the caller's bound on every command.
+//! * opening changes nothing on the disk, sends at most INQUIRY, and returns within the timeout;
+//! * every path enforces the caller's timeout on every command.
 
 mod identity;
 mod open_error;
@@ -27,7 +27,7 @@ use crate::reservations::Reservations;
 use std::fmt;
 use std::time::Duration;
 
-/// How the verbs travel to the disk.
+/// The access method by which reservation verbs reach the disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Way {
     /// SCSI commands by SG_IO.
@@ -43,7 +43,7 @@ pub enum Way {
 }
 
 impl Way {
-    /// The word for it in text and JSON.
+    /// Returns the name used in text and JSON.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -58,19 +58,20 @@ impl Way {
 
 /// One nexus of this host to the disk.
 pub struct Path {
-    /// The node or URL that it goes through (`/dev/sdb`, `/dev/mapper/q`, `emu:…`).
+    /// The path's device node or URL (`/dev/sdb`, `/dev/mapper/q`, `emu:…`).
     pub name: String,
-    /// How the verbs travel.
+    /// The access method.
     pub way: Way,
-    /// The nexus, as far as it can be known without asking the disk: one's own registration is recognised
-    /// by it. The relative target port may be missing; then the initiator port alone is compared.
+    /// The nexus, as far as it is known without asking the disk. It identifies this path's own
+    /// registration. If the relative target port is missing, only the initiator port is compared.
     pub nexus: Option<NexusId>,
-    /// The same names by every way and every node: two paths of this host, opened by anybody, that share a
-    /// nexus share a name. At least one; a multipath map has those of all its paths.
+    /// Lock names that do not depend on the access method or the device node: any two paths of this
+    /// host that share a nexus share a name, whichever process opened them. There is at least one,
+    /// and a multipath map has those of all its paths.
     pub lock_names: Vec<String>,
-    /// The verbs.
+    /// The handle for reservation verbs.
     pub reservations: Box<dyn Reservations>,
-    /// Plain commands on the same nexus, where this way has them.
+    /// The handle for plain commands on the same nexus, if the access method supports them.
     pub device: Option<Box<dyn Device>>,
 }
 
@@ -89,65 +90,73 @@ impl fmt::Debug for Path {
 pub struct Disk {
     /// The name as the user gave it.
     pub name: String,
-    /// What it is.
+    /// The disk's identifying attributes.
     pub identity: Identity,
-    /// At least one. Several where the host sees the disk through several nexuses.
+    /// The paths: at least one, and several if the host sees the disk through several nexuses.
     pub paths: Vec<Path>,
-    /// What on this host uses it, by any of its nodes. Other hosts cannot be seen.
+    /// The uses of the disk on this host, through any of its device nodes. Uses on other hosts are
+    /// not visible.
     pub usages: Vec<Usage>,
-    /// Where the disk is reached past the kernel (`iscsi://`): the block nodes by which this host's kernel
-    /// reaches the same unit as well. What goes through them goes through another nexus.
+    /// For a disk opened in user space (`iscsi://`): the block devices through which this host's
+    /// kernel reaches the same unit. I/O on them uses a different nexus.
     pub attached: Vec<String>,
-    /// What the user should know about the way in (a path that was left out, a way with fewer verbs).
+    /// Notes for the user on how the disk was opened, such as a skipped path or an access method
+    /// with fewer verbs.
     pub remarks: Vec<String>,
 }
 
 /// Why the disk is opened.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum Purpose {
-    /// One verb. Over iSCSI: a session identifier of its own, so that it is a nexus which nobody comes back as.
+    /// To perform a single verb. Over iSCSI it uses a unique session identifier, so the nexus is
+    /// never reused.
     #[default]
     Verb,
-    /// A change to persistent reservations that later verbs come back to. Over iSCSI: this host's fixed session identifier
-    /// for such verbs; another session with it would end this one, so whoever opens a disk so takes turns.
+    /// To make a change to persistent reservations that later verbs refer to. Over iSCSI it uses
+    /// this host's fixed session identifier for such verbs. A second session with that identifier
+    /// would end the first, so callers must take turns.
     Change,
-    /// A look at what [`Self::Change`] has done. Over iSCSI: a session identifier of its own, and the path's nexus is that
-    /// of [`Self::Change`].
+    /// To inspect the results of [`Self::Change`]. Over iSCSI it uses a unique session identifier,
+    /// but the path reports the nexus of [`Self::Change`].
     Look,
-    /// To arbitrate: no command that an arbiter can do without. Over iSCSI: the node's fixed session
-    /// identifier, and of the identity the world-wide name alone, where the disk tells one.
+    /// To arbitrate, sending only the commands that an arbiter needs. Over iSCSI it uses the node's
+    /// fixed session identifier, and the identity has only the world-wide name, if the disk reports
+    /// one.
     Arbitrate,
 }
 
-/// Puts something around every device that is opened (a trace, faults); told the path's name, and given the
-/// handles that share one way's commands. It gives back as many.
+/// Wraps every device that is opened, for example to trace it or inject faults. It receives the
+/// path's name and the handles that share that path's commands, and returns the same number of
+/// handles.
 pub type WrapDevice<'a> = &'a dyn Fn(&str, Vec<Box<dyn Device>>) -> Vec<Box<dyn Device>>;
 
-/// Puts something around the verbs of a way that has no devices (`IOC_PR_*`, NVMe); told the path's name.
+/// Wraps the verbs of an access method that has no devices (`IOC_PR_*`, NVMe). It receives the
+/// path's name.
 pub type WrapReservations<'a> = &'a dyn Fn(&str, Box<dyn Reservations>) -> Box<dyn Reservations>;
 
-/// How to open.
+/// Options for opening a disk.
 #[derive(Clone, Copy)]
 pub struct Options<'a> {
-    /// The bound on opening, and on each command that opening sends.
+    /// The timeout for opening, and for each command that opening sends.
     pub bound: Duration,
-    /// Why.
+    /// Why the disk is opened.
     pub purpose: Purpose,
-    /// How the verbs shall travel, where there is a choice; `None`: the way with the most verbs that this
-    /// process may use.
+    /// The access method, if there is a choice. `None` selects the one with the most verbs that
+    /// this process may use.
     pub via: Option<Way>,
     /// The iSCSI initiator name.
     pub initiator: Option<&'a str>,
     /// The file with the names and secrets of CHAP (iSCSI).
     pub chap_file: Option<&'a std::path::Path>,
-    /// Around every device, inside the bound.
+    /// A wrapper for every device, applied inside the timeout.
     pub wrap_device: Option<WrapDevice<'a>>,
-    /// Around the verbs where there is no device, inside the bound.
+    /// A wrapper for the verbs of a path without a device, applied inside the timeout.
     pub wrap_reservations: Option<WrapReservations<'a>>,
 }
 
 impl Default for Options<'_> {
-    /// Five seconds, for one verb, the best way, nothing around it.
+    /// Returns options for a single verb, with a five-second timeout, the best access method and no
+    /// wrappers.
     fn default() -> Self {
         Self {
             bound: Duration::from_secs(5),
@@ -176,7 +185,7 @@ impl fmt::Debug for Options<'_> {
 /// Opens the disk with this name or URL.
 ///
 /// # Errors
-/// [`OpenError`]; its variants are as many as there are different things to do about it.
+/// [`OpenError`], which has one variant for each remedy.
 pub fn open(name: &str, options: &Options<'_>) -> Result<Disk, OpenError> {
     let scheme = name.split_once(':').map(|(scheme, _)| scheme);
     match scheme {

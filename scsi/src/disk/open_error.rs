@@ -2,87 +2,89 @@
 
 use thiserror::Error;
 
-/// Why a disk could not be opened. One variant for each thing that a caller would do about it.
+/// Why a disk could not be opened. There is one variant for each remedy.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum OpenError {
-    /// The name breaks the rules of names. (Exit code 1.)
+    /// The name is invalid. (Exit code 1.)
     #[error("{name}: {why}")]
     BadName {
-        /// As given.
+        /// The name as given.
         name: String,
-        /// What is wrong with it, and where.
+        /// What is wrong with the name, and where.
         why: String,
     },
-    /// A partition, where the disk is wanted. (Exit code 1.)
+    /// The name refers to a partition rather than a whole disk. (Exit code 1.)
     #[error("{name} is a partition; reservations belong to the whole disk")]
     Partition {
-        /// As given.
+        /// The name as given.
         name: String,
-        /// The disk that it is a part of.
+        /// The disk that contains the partition.
         disk: String,
     },
-    /// Something, but not a disk: a controller, a volume over several disks, a file. (Exit code 1.)
+    /// The name refers to something other than a disk, such as a controller, a volume over several
+    /// disks or a file. (Exit code 1.)
     #[error("{name} is {what}, not a disk")]
     NotADisk {
-        /// As given.
+        /// The name as given.
         name: String,
-        /// What it is, with its article.
+        /// The kind of object, with its article.
         what: String,
-        /// What to name instead, where that is known.
+        /// The names to use instead, if known.
         instead: Vec<String>,
     },
-    /// Nothing has this name. (Exit code 105.)
+    /// No device has this name. (Exit code 105.)
     #[error("{name}: there is no such device")]
     NoSuchObject {
-        /// As given.
+        /// The name as given.
         name: String,
     },
-    /// A disk without any kind of reservations: not SCSI, not NVMe. (Exit code 9.)
+    /// The disk is neither SCSI nor NVMe, and so has no reservations. (Exit code 9.)
     #[error("{name} is {what}: it has no reservations")]
     NoReservations {
-        /// As given.
+        /// The name as given.
         name: String,
-        /// What it is, with its article.
+        /// The kind of disk, with its article.
         what: String,
     },
-    /// This program was built without it. (Exit code 9.)
+    /// This program was built without the required feature. (Exit code 9.)
     #[error("{name}: this program was built without the feature `{feature}`")]
     NotBuilt {
-        /// As given.
+        /// The name as given.
         name: String,
         /// The feature of the crate `scsi`.
         feature: &'static str,
     },
-    /// It may not be opened by this process. (Exit code 15.)
+    /// This process is not permitted to open the disk. (Exit code 15.)
     #[error("{name}: not permitted; it takes {privilege}")]
     NotPermitted {
-        /// The node that was tried.
+        /// The device node that was tried.
         name: String,
-        /// What is missing, by name (`CAP_SYS_RAWIO`, `read access to /dev/sdb`).
+        /// The missing privilege (`CAP_SYS_RAWIO`, `read access to /dev/sdb`).
         privilege: String,
     },
-    /// It could not be opened. (Exit code 15.)
+    /// Opening failed for another reason. (Exit code 15.)
     #[error("{name}: cannot be opened: {why}")]
     CannotOpen {
-        /// The node that was tried.
+        /// The device node that was tried.
         name: String,
-        /// The system's words.
+        /// The operating system's error message.
         why: String,
     },
-    /// Opening outlived the bound: the device or its driver hangs. (Exit code 33; nothing was changed.)
+    /// Opening timed out, because the device or its driver hangs. (Exit code 33; nothing was
+    /// changed.)
     #[error("{name}: opening it took longer than {bound_ms} ms")]
     TimedOut {
-        /// The node that was tried.
+        /// The device node that was tried.
         name: String,
-        /// The bound.
+        /// The timeout, in milliseconds.
         bound_ms: u64,
     },
     /// The portal has no such iSCSI target. (Exit code 105.)
     #[error("{portal} has no target {target}")]
     NoSuchTarget {
-        /// Its name.
+        /// The target's name.
         target: String,
-        /// Who was asked.
+        /// The portal that was contacted.
         portal: String,
     },
     /// The iSCSI target has no such logical unit. (Exit code 105.)
@@ -90,21 +92,21 @@ pub enum OpenError {
     NoSuchLun {
         /// The target's name.
         target: String,
-        /// The number.
+        /// The logical unit number.
         lun: String,
     },
-    /// The iSCSI target does not let this initiator in, or could not prove who it is. (Exit code 15.)
+    /// The iSCSI target refused this initiator, or failed to authenticate itself. (Exit code 15.)
     #[error("{name}: {why}")]
     LoginRefused {
-        /// What was tried.
+        /// The name that was tried.
         name: String,
-        /// In the target's words.
+        /// The reason that the target gave.
         why: String,
     },
     /// The transport failed (a login, a connection). (Exit code 35.)
     #[error("{name}: {why}")]
     Transport {
-        /// As given.
+        /// The name as given.
         name: String,
         /// What failed.
         why: String,

@@ -1,8 +1,9 @@
-//! What every way to a disk shares: open within the bound, put the caller's wrappers around, keep the bound.
+//! The steps that all access methods share: open with a timeout, apply the caller's wrappers, and
+//! enforce the timeout on commands.
 //!
 //! ```text
-//!   verbs: bound ( wrapper? ( OverDevice ( wrapper? ( device ))))
-//!   plain commands: bound ( wrapper? ( device ))
+//!   verbs: timeout ( wrapper? ( OverDevice ( wrapper? ( device ))))
+//!   plain commands: timeout ( wrapper? ( device ))
 //! ```
 
 use super::{OpenError, Options, Path, Purpose, Way};
@@ -15,7 +16,7 @@ use crate::reservations::{OverDevice, Reservations};
 use crate::wire::cdb::Cdb;
 use std::time::{Duration, Instant};
 
-/// Opens one thing within the bound.
+/// Runs `open` with the timeout from the options.
 pub(crate) fn open_within<T: Send + 'static>(
     name: &str,
     options: &Options<'_>,
@@ -38,9 +39,9 @@ fn no_thread(name: &str, why: String) -> OpenError {
     }
 }
 
-/// A path whose verbs are commands on a device. The verbs and the plain commands each have a handle of their
-/// own on the one nexus, so that neither waits for the other; the verbs have further handles, which are
-/// opened when a command on the first has not come back.
+/// Builds a path whose verbs are commands on a device. Verbs and plain commands have separate
+/// handles on the same nexus, so that neither waits for the other. Further handles for verbs are
+/// opened when a command on the first is stuck.
 pub(crate) fn over_device(
     name: &str,
     way: Way,
@@ -60,7 +61,8 @@ pub(crate) fn over_device(
     )
 }
 
-/// The same for one that could not be opened with its disk: each command tries to open it, until it opens.
+/// Like `over_device`, for a path that could not be opened with its disk. Each command tries to
+/// open it until that succeeds.
 #[cfg(feature = "linux")]
 pub(crate) fn over_device_later(
     name: &str,
@@ -73,7 +75,8 @@ pub(crate) fn over_device_later(
     over_handles(name, way, named, options, (later(), later()), open)
 }
 
-/// A path over its first handle for the verbs, the one for plain commands, and what opens further ones.
+/// Builds a path from the first handle for verbs, the handle for plain commands, and a function
+/// that opens further handles.
 fn over_handles(
     name: &str,
     way: Way,
@@ -118,7 +121,7 @@ fn over_handles(
     })
 }
 
-/// A path whose verbs are the kernel's.
+/// Builds a path whose verbs are implemented by the kernel.
 #[cfg_attr(
     not(feature = "linux"),
     expect(dead_code, reason = "only the kernel's own verbs have no device")
@@ -146,7 +149,8 @@ pub(crate) fn over_verbs(
     })
 }
 
-/// Verbs that could not be had with their disk: each tries to open the way, until it opens.
+/// The verbs of a path that could not be opened with its disk. Each verb tries to open the path
+/// until that succeeds.
 #[cfg(feature = "linux")]
 pub(crate) struct LaterVerbs<F> {
     open: F,
@@ -179,7 +183,8 @@ impl<F: Fn() -> Result<Box<dyn Reservations>, OpenError> + Send> Reservations fo
     }
 }
 
-/// A handle on a nexus that is opened by its first command, on the thread that will block in it.
+/// A handle on a nexus that is opened by its first command, on the thread that executes the
+/// command.
 struct Further<F> {
     open: F,
     opened: Option<Box<dyn Device>>,
@@ -190,8 +195,8 @@ impl<F: Fn() -> Result<Box<dyn Device>, OpenError>> Further<F> {
         Self { open, opened: None }
     }
 
-    /// The device, and what opening it has left of the bound. When nothing is left the caller has gone on:
-    /// then nothing is sent.
+    /// Opens the device if needed, and returns it with the rest of the timeout. If no time is left,
+    /// the caller has stopped waiting, so nothing is sent.
     #[expect(
         clippy::disallowed_methods,
         reason = "opening takes real time, and the bound is one for both"

@@ -1,4 +1,4 @@
-//! Who on this host uses a disk: what the guards of dangerous verbs look at.
+//! The uses of a disk on this host, which the guards of dangerous verbs check.
 
 use std::fmt;
 
@@ -7,20 +7,20 @@ use std::fmt;
 pub enum UsageKind {
     /// A mounted file system.
     Mounted {
-        /// Where.
+        /// The mount point.
         at: String,
-        /// `ext4`, `ntfs`, …
+        /// The file system's type: `ext4`, `ntfs`, …
         file_system: String,
     },
-    /// It carries the root file system of this host.
+    /// The node holds this host's root file system.
     Root,
-    /// Swapped to.
+    /// The node is used as swap space.
     Swap,
-    /// Another block device stands on it (dm, md, LVM).
+    /// Another block device is stacked on the node (dm, md, LVM).
     HeldBy {
         /// The holder's node (`/dev/dm-0`).
         holder: String,
-        /// What it is, in the holder's words (`lvm vg-lv`, `md raid1`, `multipath`).
+        /// The holder's own description (`lvm vg-lv`, `md raid1`, `multipath`).
         what: String,
     },
 }
@@ -30,11 +30,11 @@ pub enum UsageKind {
 pub struct Usage {
     /// The node that is in use (`/dev/sdb1`).
     pub node: String,
-    /// How.
+    /// The kind of use.
     pub kind: UsageKind,
 }
 
-/// As a refusal says it.
+/// Formats the use as it appears in a refusal.
 impl fmt::Display for Usage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let node = &self.node;

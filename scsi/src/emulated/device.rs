@@ -9,7 +9,8 @@ use crate::reservation::{ResetScope, Unsent};
 use crate::wire::cdb::Cdb;
 use std::time::Duration;
 
-/// One nexus to an emulated disk. Cheap to open: nothing is kept between commands but the open file.
+/// One nexus to an emulated disk. Cheap to open: nothing is kept between commands but the open
+/// file.
 #[derive(Debug)]
 pub struct EmulatedDevice {
     name: Name,
@@ -27,19 +28,19 @@ impl EmulatedDevice {
         })
     }
 
-    /// The name that it was opened by.
+    /// Returns the name with which the device was opened.
     #[must_use]
     pub const fn name(&self) -> &Name {
         &self.name
     }
 
-    /// This nexus.
+    /// Returns the device's nexus.
     #[must_use]
     pub const fn nexus(&self) -> &Nexus {
         &self.nexus
     }
 
-    /// The unit as it is now.
+    /// Returns a snapshot of the logical unit.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -47,7 +48,8 @@ impl EmulatedDevice {
         Ok(self.store.lock(bound)?.load()?.unit)
     }
 
-    /// This nexus is lost, as by the death of its host: its SPC-2 reservation goes, registrations stay.
+    /// Simulates the loss of this nexus, as when its host dies. Its SPC-2 reservation is released,
+    /// and registrations remain.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -56,7 +58,8 @@ impl EmulatedDevice {
         self.change(bound, |unit| unit.nexus_loss(&nexus))
     }
 
-    /// The power of the unit goes and comes back. The blocks stay: they have no cache of their own.
+    /// Simulates a power cycle of the unit. No blocks are lost, because the unit has no cache of
+    /// its own.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -125,7 +128,7 @@ impl Device for EmulatedDevice {
     }
 }
 
-/// Nothing was executed: the lock or the state was not to be had.
+/// Converts a failure to lock or load the state, in which case nothing was executed.
 fn not_sent(why: StoreError) -> DeviceError {
     DeviceError::NotSent(match why {
         StoreError::Busy { .. } => Unsent::Busy,
@@ -138,7 +141,7 @@ fn not_sent(why: StoreError) -> DeviceError {
     })
 }
 
-/// The state was not written whole: the next command finds the one before, or this one.
+/// Converts a failure to save the state. The next command may find either the old or the new state.
 fn outcome_unknown(why: StoreError) -> DeviceError {
     DeviceError::Transport(why.to_string())
 }

@@ -1,4 +1,4 @@
-//! An emulated disk as [`crate::disk::open`] gives it.
+//! An emulated disk, as returned by [`crate::disk::open`].
 
 use super::store::StoreError;
 use super::{EmulatedError, open};
@@ -8,9 +8,9 @@ use crate::disk::{Disk, Identity, OpenError, Options, Way};
 use crate::logical_unit::{BLOCK_BYTES, Config, PRODUCT, REVISION, VENDOR};
 use std::time::Duration;
 
-/// Opens the emulated disk with this name, and makes it if its file is not there.
+/// Opens the emulated disk with this name, creating it if its file does not exist.
 ///
-/// The verbs and the plain commands each have the file open, as one nexus: its name is the same.
+/// Verbs and plain commands open the file separately, but use the same name and so are one nexus.
 pub(crate) fn open_disk(name: &str, options: &Options<'_>) -> Result<Disk, OpenError> {
     let bound = options.bound;
     let mut first = open(name, bound).map_err(open_error)?;

@@ -1,11 +1,12 @@
-//! The blocks of the unit: a region of its file. What was never written reads as zeros, and takes no room.
+//! The unit's blocks, stored in a region of its file. Unwritten blocks read as zeros and take no
+//! space.
 
 use crate::logical_unit::{BLOCK_BYTES, Media, MediaError};
 use std::fs::File;
 use std::io::ErrorKind;
 use std::os::unix::fs::FileExt;
 
-/// Blocks from `offset` on.
+/// The blocks that start at `offset` in a file.
 pub(super) struct FileMedia<'a> {
     pub(super) file: &'a File,
     pub(super) offset: u64,
@@ -25,7 +26,7 @@ impl Media for FileMedia<'_> {
         let mut left = into;
         while !left.is_empty() {
             match self.file.read_at(left, at) {
-                // Behind the end of the file nothing was written yet.
+                // Blocks beyond the end of the file have never been written.
                 Ok(0) => {
                     left.fill(0);
                     break;

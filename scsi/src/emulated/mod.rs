@@ -1,4 +1,5 @@
-//! `emu:FILE`, a logical unit kept in a file between processes: a disk that stays powered.
+//! `emu:FILE`: a logical unit that persists in a file across processes, like a disk that stays
+//! powered.
 //!
 //! ```text
 //!   emu:FILE?nexus=NAME[&behaviour=standard|lio|tgt|hostile][&size=64M]
@@ -6,20 +7,21 @@
 //!   execute:  lock FILE ─► read state ─► run the command ─► write the next state ─► unlock
 //! ```
 //!
-//! Any number of processes, each with a nexus of its own, share the unit as hosts share a disk. A file that
-//! is not there, or is empty, becomes a new unit, of 64 MiB unless `size` says otherwise (512 bytes at least,
-//! as `64M`, `64MiB` or `67108864`). `behaviour` and `size` are fixed when the unit is made; naming another
-//! later is an error, leaving them out is not.
+//! Any number of processes, each with its own nexus, share the unit as hosts share a disk. A
+//! missing or empty file becomes a new unit, of 64 MiB unless `size` is given (at least 512 bytes,
+//! written as `64M`, `64MiB` or `67108864`). `behaviour` and `size` are fixed when the unit is
+//! created. Later they may be omitted, but a different value is an error.
 //!
-//! A nexus belongs to its name and not to a process, as that of `/dev/sdX` belongs to the host: an SPC-2
-//! reservation stays when the process ends. [`EmulatedDevice::nexus_loss`] and [`EmulatedDevice::power_cycle`]
-//! end what a logout or a power cut would.
+//! A nexus belongs to its name rather than to a process, just as the nexus of `/dev/sdX` belongs to
+//! the host, so an SPC-2 reservation outlives the process. [`EmulatedDevice::nexus_loss`] and
+//! [`EmulatedDevice::power_cycle`] simulate a logout and a power loss.
 //!
 //! Invariants:
-//! * a command is performed whole or not at all, but for the blocks of a WRITE, which a kill may tear as it
-//!   does on a disk: SIGKILL at any point leaves the state before or after it (see [`store`]);
-//! * waiting for the lock counts against the caller's bound: when it runs out nothing was executed;
-//! * a file that is not one of ours, or is damaged, is refused and never written.
+//! * commands are atomic: SIGKILL at any point leaves the state from before or after the command
+//!   (see [`store`]). Only the blocks of a WRITE may be torn, as on a real disk;
+//! * waiting for the lock counts against the caller's timeout, and if that expires, nothing was
+//!   executed;
+//! * a file that is not an emulated disk, or is damaged, is refused and never written.
 
 mod device;
 mod disk;
@@ -39,12 +41,12 @@ use std::time::Duration;
 /// Why an emulated disk could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum EmulatedError {
-    /// The name breaks the rules of names.
+    /// The name is invalid.
     #[error("{name}: {why}")]
     Name {
-        /// As given.
+        /// The name as given.
         name: String,
-        /// What is wrong with it.
+        /// What is wrong with the name.
         #[source]
         why: NameError,
     },
@@ -53,13 +55,14 @@ pub enum EmulatedError {
     Store {
         /// The file.
         file: PathBuf,
-        /// What is wrong with it.
+        /// What is wrong with the file.
         #[source]
         why: StoreError,
     },
 }
 
-/// Opens the emulated disk with this name, and makes it if its file is not there. Sends no command.
+/// Opens the emulated disk with this name, creating it if its file does not exist. Sends no
+/// command.
 ///
 /// # Errors
 /// [`EmulatedError`].
@@ -72,7 +75,8 @@ pub fn open(name: &str, bound: Duration) -> Result<EmulatedDevice, EmulatedError
     EmulatedDevice::open(parsed, bound).map_err(|why| EmulatedError::Store { file, why })
 }
 
-/// The state of the unit behind this name: what no command tells, for tests and demonstrations.
+/// Returns the full state of the named unit, including what no command reveals, for tests and
+/// demonstrations.
 ///
 /// # Errors
 /// [`EmulatedError`].

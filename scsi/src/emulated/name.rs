@@ -4,53 +4,54 @@ use crate::logical_unit::{BLOCK_BYTES, Behaviour, Nexus};
 use crate::wire::transport_id::TransportId;
 use std::path::PathBuf;
 
-/// What stands before the name of the nexus in the initiator's name. `.invalid`: nobody's (RFC 2606).
+/// The prefix that turns a nexus name into an initiator name. The domain `.invalid` is reserved
+/// (RFC 2606).
 const INITIATOR_PREFIX: &str = "iqn.2026-01.invalid.emulated:";
 
-/// The session identifier of every emulated initiator port: type 10b, random by no one.
+/// The session identifier of every emulated initiator port: type 10b (random), with a fixed value.
 const ISID: [u8; 6] = [0x80, 0, 0, 0, 0, 1];
 
-/// The longest name of a nexus: with the prefix it stays within an iSCSI name.
+/// Maximum length of a nexus name, so that it fits into an iSCSI name with the prefix.
 const NEXUS_NAME_MAX: usize = 64;
 
-/// A name, taken apart.
+/// A parsed name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Name {
     /// The file.
     pub file: PathBuf,
     /// The name of the nexus.
     pub nexus: String,
-    /// What the unit shall be, where the name says.
+    /// The unit's behaviour, if specified.
     pub behaviour: Option<Behaviour>,
-    /// How many blocks it shall have, where the name says.
+    /// The unit's size in blocks, if specified.
     pub blocks: Option<u64>,
 }
 
 /// What is wrong with a name.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NameError {
-    /// It has another form.
+    /// The name does not have the expected form.
     #[error("an emulated disk is named emu:FILE?nexus=NAME[&behaviour=NAME][&size=64M]")]
     Form,
-    /// No nexus.
+    /// The `nexus` parameter is missing.
     #[error("which host is asking? add ?nexus=NAME (any name; each host has its own)")]
     NoNexus,
-    /// A nexus name with other characters, or too long.
+    /// The nexus name has invalid characters or an invalid length.
     #[error("the nexus name {0:?} may have 1 to {NEXUS_NAME_MAX} of a-z, 0-9, '-', '.' and ':'")]
     NexusName(String),
-    /// A parameter that there is not.
+    /// An unknown parameter.
     #[error("there is no parameter {0:?}; there are nexus, behaviour and size")]
     Parameter(String),
-    /// A behaviour that there is not.
+    /// An unknown behaviour.
     #[error("there is no behaviour {0:?}; there are standard, lio, tgt and hostile")]
     Behaviour(String),
-    /// A size that is not one.
+    /// An invalid size.
     #[error("the size {0:?} is not a multiple of {BLOCK_BYTES} bytes, as 64M, 64MiB or 67108864")]
     Size(String),
 }
 
 impl Name {
-    /// Takes a name apart. A `?` in the file's own name cannot be said.
+    /// Parses a name. The file's path cannot contain a `?`.
     ///
     /// # Errors
     /// [`NameError`].
@@ -86,7 +87,7 @@ impl Name {
         })
     }
 
-    /// The nexus of this name: through target port 1.
+    /// Returns the nexus for this name, which uses target port 1.
     #[must_use]
     pub fn nexus(&self) -> Nexus {
         Nexus::new(initiator(&self.nexus), 1)
@@ -102,7 +103,7 @@ pub fn initiator(nexus_name: &str) -> TransportId {
     }
 }
 
-/// The name of the nexus behind an initiator port, if it is an emulated one.
+/// Returns the nexus name of an initiator port, if the port is an emulated one.
 #[must_use]
 pub fn nexus_name(initiator: &TransportId) -> Option<&str> {
     match initiator {
@@ -134,7 +135,7 @@ fn parse_nexus(value: &str) -> Result<String, NameError> {
 
 fn parse_blocks(value: &str) -> Option<u64> {
     let bytes = crate::size::parse(value)?;
-    // A file offset is a signed number, and the state stands before the medium.
+    // File offsets are signed, and the state precedes the blocks in the file.
     let fits = bytes < 1 << 62;
     (bytes > 0 && bytes.is_multiple_of(u64::from(BLOCK_BYTES)) && fits)
         .then(|| bytes / u64::from(BLOCK_BYTES))

@@ -1,26 +1,27 @@
-//! The file: a header that is written once, two places for the state, the blocks.
+//! The file format: a header that is written once, two state slots, and the blocks.
 //!
 //! ```text
-//!        0  header, 4 KiB   magic, format, place and size of everything, the unit as it was made, checksum
+//!        0  header, 4 KiB: magic, format, length and image of the initial unit, checksum
 //!     4096  state slot 0, 272 KiB: magic, sequence number, length, checksum, state image
 //!   282624  state slot 1
 //!  1048576  blocks
 //! ```
 //!
-//! The newest state is that of the whole slot with the higher sequence number; with no slot written it is the
-//! unit of the header. A new state goes to the *other* slot.
+//! The current state is in the valid slot with the higher sequence number, or in the header if no
+//! slot has been written. A new state goes to the *other* slot.
 //!
-//! Crash argument (SIGKILL at any point; the lock goes with the process):
-//! * header: one write of one page into an empty file. Killed before it, the file is empty and the next
-//!   opener makes the unit; after it, the unit is whole, for slots that were never written are empty;
-//! * state: while it is written the other slot is untouched. Torn, its checksum does not match and the state
-//!   before it stands; whole, it is the next state. A process that finds a torn slot overwrites it, for it is
-//!   not the newest;
+//! Crash safety (SIGKILL at any point, which also releases the lock):
+//! * the header is a single one-page write to an empty file. Before that write the file is empty,
+//!   and the next opener creates the unit. After it the unit is complete, because unwritten slots
+//!   count as empty;
+//! * writing a state leaves the other slot untouched. A torn slot fails its checksum, so the
+//!   previous state stays in effect; a complete one is the new state. A torn slot is never the
+//!   newest, so the next process overwrites it;
 //! * blocks are written before the state, by one command at a time.
 //!
-//! What survives a power loss of the unit (registrations and the reservation, with APTPL) is synchronised before the command
-//! is answered. The rest outlives processes and not the machine: after a crash of that the state is one of the last
-//! ones, or the file is refused as damaged.
+//! State that must survive a power loss of the unit (registrations and the reservation, with APTPL)
+//! is synced before the command completes. The rest survives a process but not a crash of the
+//! machine, after which the file either has a recent state or is refused as damaged.
 
 use super::name::Name;
 use crate::logical_unit::{Behaviour, Config, IMAGE_BYTES_MAX, ImageError, LogicalUnit};
@@ -34,7 +35,7 @@ const MAGIC: &[u8; 8] = b"QCTLEMU\n";
 const SLOT_MAGIC: &[u8; 8] = b"QCTLEMUs";
 const FORMAT: u32 = 1;
 const HEADER_BYTES: usize = 4096;
-/// Magic, sequence, length, checksum.
+/// Size of a slot's header: magic, sequence number, length and checksum.
 const SLOT_HEADER_BYTES: usize = 8 + 8 + 4 + 4;
 const SLOT_BYTES: u64 = 272 * 1024;
 const MEDIA_OFFSET: u64 = 1024 * 1024;
@@ -42,57 +43,57 @@ const MEDIA_OFFSET: u64 = 1024 * 1024;
 const _: () = assert!((IMAGE_BYTES_MAX + SLOT_HEADER_BYTES) as u64 <= SLOT_BYTES);
 const _: () = assert!(HEADER_BYTES as u64 + 2 * SLOT_BYTES <= MEDIA_OFFSET);
 
-/// How long a process that waits for the lock sleeps between two tries. The kernel has no bounded wait for
-/// a file lock; a command takes some tens of microseconds.
+/// Sleep between attempts to take the lock. The kernel has no file lock with a timeout, and a
+/// command takes some tens of microseconds.
 const LOCK_RETRY: Duration = Duration::from_micros(200);
 
 /// Why the file of an emulated disk cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The system says so.
+    /// An I/O operation failed.
     #[error("{doing}: {why}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         doing: &'static str,
-        /// The system's words.
+        /// The underlying I/O error.
         #[source]
         why: io::Error,
     },
-    /// Others hold the lock.
+    /// Other processes held the lock until the timeout.
     #[error("it was in use by other processes for the whole bound of {} ms", bound.as_millis())]
     Busy {
-        /// The bound.
+        /// The timeout.
         bound: Duration,
     },
-    /// Something else.
+    /// The file is not an emulated disk.
     #[error("it is not an emulated disk, and is left as it is; name a file that does not exist")]
     Foreign,
-    /// A newer program made it.
+    /// A newer program created the file.
     #[error("it has format {found}; this program knows format {FORMAT}")]
     Newer {
-        /// Its format.
+        /// The file's format version.
         found: u32,
     },
-    /// It was one.
+    /// The file is a damaged emulated disk.
     #[error("it is damaged ({what}); remove it, or restore it from a copy")]
     Damaged {
-        /// What does not match.
+        /// A description of the damage.
         what: String,
     },
-    /// The name asks for another behaviour than the unit has.
+    /// The name specifies a behaviour that differs from the unit's.
     #[error("its behaviour is {is}, not {asked}; leave `behaviour` out, or name another file")]
     OtherBehaviour {
-        /// What it has.
+        /// The unit's behaviour.
         is: Behaviour,
-        /// What the name says.
+        /// The behaviour in the name.
         asked: Behaviour,
     },
-    /// The name asks for another size than the unit has.
+    /// The name specifies a size that differs from the unit's.
     #[error("it has {is} blocks, not {asked}; leave `size` out, or name another file")]
     OtherSize {
-        /// What it has.
+        /// The unit's size, in blocks.
         is: u64,
-        /// What the name says.
+        /// The size in the name, in blocks.
         asked: u64,
     },
 }
@@ -109,7 +110,7 @@ fn io_error(doing: &'static str) -> impl FnOnce(io::Error) -> StoreError {
     move |why| StoreError::Io { doing, why }
 }
 
-/// An open file.
+/// The open file of an emulated disk.
 #[derive(Debug)]
 pub(super) struct Store {
     file: File,
@@ -123,20 +124,21 @@ pub(super) struct Loaded {
     sequence: u64,
 }
 
-/// The lock, given back when it is dropped.
+/// A guard that releases the file lock when dropped.
 pub(super) struct Locked<'a> {
     store: &'a Store,
 }
 
 impl Drop for Locked<'_> {
     fn drop(&mut self) {
-        // A lock that cannot be given back goes with the process.
+        // If unlocking fails, the lock is released when the process exits.
         drop(self.store.file.unlock());
     }
 }
 
 impl Store {
-    /// Opens the file, makes the unit if it is empty, and holds the name against what the unit is.
+    /// Opens the file, creates the unit if the file is empty, and checks the name's parameters
+    /// against the unit.
     pub(super) fn open(name: &Name, bound: Duration) -> Result<Self, StoreError> {
         let file = OpenOptions::new()
             .read(true)
@@ -169,7 +171,7 @@ impl Store {
         }
     }
 
-    /// Waits for the file to be nobody else's.
+    /// Locks the file exclusively, waiting at most `bound`.
     #[expect(
         clippy::disallowed_methods,
         reason = "the lock of a file has no bounded wait: this driver keeps the caller's bound itself"
@@ -199,12 +201,12 @@ impl Locked<'_> {
         &self.store.file
     }
 
-    /// Where the blocks start.
+    /// Returns the file offset of the first block.
     pub(super) const fn media_offset(&self) -> u64 {
         MEDIA_OFFSET
     }
 
-    /// What the unit was made as; an empty file becomes one.
+    /// Returns the unit's configuration, creating the unit first if the file is empty.
     fn config_or_make(&self, name: &Name) -> Result<Config, StoreError> {
         let length = self
             .file()
@@ -225,7 +227,7 @@ impl Locked<'_> {
         self.header().map(|unit| unit.config().clone())
     }
 
-    /// The unit as it was made.
+    /// Reads the unit's initial state from the header.
     fn header(&self) -> Result<LogicalUnit, StoreError> {
         let header = self.read(0, HEADER_BYTES)?;
         if !header.starts_with(MAGIC) {
@@ -253,7 +255,7 @@ impl Locked<'_> {
         Ok(LogicalUnit::from_image(image)?)
     }
 
-    /// The newest state.
+    /// Loads the newest state.
     pub(super) fn load(&self) -> Result<Loaded, StoreError> {
         let newest = match (self.slot(0)?, self.slot(1)?) {
             (Slot::Whole(first, image), Slot::Whole(second, _)) if first > second => {
@@ -262,7 +264,8 @@ impl Locked<'_> {
             (_, Slot::Whole(sequence, image)) | (Slot::Whole(sequence, image), _) => {
                 Some((sequence, image))
             }
-            // The first state ever goes to slot 1: torn there, the unit is still as it was made.
+            // The very first state goes to slot 1. If that write was torn, the initial state still
+            // applies.
             (Slot::Empty, Slot::Empty | Slot::Torn) => None,
             (Slot::Torn, Slot::Empty | Slot::Torn) => {
                 return Err(StoreError::Damaged {
@@ -284,7 +287,7 @@ impl Locked<'_> {
         })
     }
 
-    /// Writes the state, if it is another than was loaded.
+    /// Writes the state if it has changed since it was loaded.
     pub(super) fn save(&self, loaded: &Loaded) -> Result<(), StoreError> {
         let image = loaded.unit.to_image();
         if loaded.image.as_ref() == Some(&image) {
@@ -329,7 +332,7 @@ impl Locked<'_> {
         }
     }
 
-    /// Up to `length` bytes: fewer at the end of the file. `length` is bounded by the callers.
+    /// Reads up to `length` bytes, fewer at the end of the file. Callers limit `length`.
     fn read(&self, at: u64, length: usize) -> Result<Vec<u8>, StoreError> {
         let mut bytes = vec![0; length];
         let mut filled = 0;
@@ -347,7 +350,7 @@ impl Locked<'_> {
     }
 }
 
-/// A serial number by the place where the unit was made: two units side by side must not look like one.
+/// Derives a serial number from the file's path, so that two units do not look like one.
 fn serial(name: &Name) -> Result<String, StoreError> {
     let place = std::fs::canonicalize(&name.file).map_err(io_error("cannot find its place"))?;
     let bytes = place.as_os_str().as_encoded_bytes();
@@ -356,9 +359,9 @@ fn serial(name: &Name) -> Result<String, StoreError> {
 
 /// What a slot holds.
 enum Slot {
-    /// It was never written.
+    /// The slot was never written.
     Empty,
-    /// It was not written to its end, or is damaged.
+    /// The slot is incomplete or damaged.
     Torn,
     /// A state, with its sequence number.
     Whole(u64, Vec<u8>),
@@ -396,7 +399,8 @@ fn emit_slot(sequence: u64, image: &[u8]) -> Vec<u8> {
     slot
 }
 
-/// The sequence number counts too: a header of one state before the image of another is not whole.
+/// Computes a slot's checksum. It covers the sequence number, so that one state's header with
+/// another's image is detected as torn.
 fn slot_checksum(sequence: u64, image: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&sequence.to_be_bytes());

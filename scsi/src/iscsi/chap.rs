@@ -1,26 +1,26 @@
 //! CHAP (RFC 1994 over RFC 7143 12.1.3): the computation, the encodings and the rules for secrets.
 //!
 //! ```text
-//!   initiator                                   target
+//!   initiator                               target
 //!   AuthMethod=CHAP,None              ──►
-//!                                     ◄──       AuthMethod=CHAP
+//!                                     ◄──   AuthMethod=CHAP
 //!   CHAP_A=7,5                        ──►
-//!                                     ◄──       CHAP_A=7  CHAP_I=id  CHAP_C=challenge
+//!                                     ◄──   CHAP_A=7  CHAP_I=id  CHAP_C=challenge
 //!   CHAP_N=name  CHAP_R=H(id, secret, challenge)
 //!   [CHAP_I=id'  CHAP_C=challenge']   ──►
-//!                                     ◄──       [CHAP_N=name'  CHAP_R=H(id', secret', challenge')]
+//!                                     ◄──   [CHAP_N=name'  CHAP_R=H(id', secret', challenge')]
 //! ```
 //!
 //! Invariants:
-//! * a secret never leaves this module but hashed, and is never printed;
-//! * responses are compared in time that does not depend on where they differ.
+//! * a secret leaves this module only in hashed form, and is never printed;
+//! * responses are compared in constant time.
 
 use std::fmt;
 
 /// RFC 7143 12.1.3: a challenge has at most 1024 bytes.
 const BINARY_BYTES_MAX: usize = 1024;
 
-/// How long our own challenges are: as long as the longest hash.
+/// The length of our own challenges, equal to that of the longest hash.
 pub const CHALLENGE_BYTES: usize = 32;
 
 /// RFC 7143 12.1.3 asks for at least 96 bits of secret where IPsec does not protect the connection.
@@ -29,14 +29,14 @@ pub const SECRET_BYTES_MIN: usize = 12;
 /// A hash function by its number in CHAP_A.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Algorithm {
-    /// 5: MD5, the one that everybody has.
+    /// 5: MD5, which every implementation supports.
     Md5,
     /// 7: SHA-256.
     Sha256,
 }
 
 impl Algorithm {
-    /// What we offer, best first.
+    /// The algorithms that we offer, best first.
     pub const OFFER: &'static str = "7,5";
 
     /// The algorithm with this number.
@@ -49,7 +49,7 @@ impl Algorithm {
         }
     }
 
-    /// Its number.
+    /// Returns the algorithm's number.
     #[must_use]
     pub const fn number(self) -> &'static str {
         match self {
@@ -58,7 +58,7 @@ impl Algorithm {
         }
     }
 
-    /// The first of a list of numbers that is known here.
+    /// Returns the first supported algorithm in a list of numbers.
     #[must_use]
     pub fn choose(offer: &str) -> Option<Self> {
         offer.split(',').find_map(Self::from_number)
@@ -93,13 +93,14 @@ impl Secret {
         Self(bytes.into())
     }
 
-    /// Is it shorter than is safe on a network that others can read?
+    /// Returns whether the secret is too short to be safe on a network that others can read.
     #[must_use]
     pub const fn is_short(&self) -> bool {
         self.0.len() < SECRET_BYTES_MIN
     }
 
-    /// Are the two the same? A target must not accept its own secret from an initiator (RFC 7143 12.1.3).
+    /// Returns whether two secrets are equal. A target must not accept its own secret from an
+    /// initiator (RFC 7143 12.1.3).
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
         same(&self.0, &other.0)
@@ -117,17 +118,17 @@ impl fmt::Debug for Secret {
 pub struct Credentials {
     /// CHAP_N.
     pub name: String,
-    /// What proves it.
+    /// The secret that authenticates the name.
     pub secret: Secret,
 }
 
-/// Are they equal? Takes as long for any two of one length.
+/// Compares two byte strings, in constant time for a given length.
 #[must_use]
 pub fn same(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len() && a.iter().zip(b).fold(0, |seen, (x, y)| seen | (x ^ y)) == 0
 }
 
-/// A binary value in hexadecimal.
+/// Encodes a binary value in hexadecimal.
 #[must_use]
 pub fn encode(bytes: &[u8]) -> String {
     use fmt::Write as _;
@@ -138,7 +139,7 @@ pub fn encode(bytes: &[u8]) -> String {
     text
 }
 
-/// A binary value out of hexadecimal (`0x`) or base64 (`0b`), of 1 to 1024 bytes.
+/// Decodes a binary value of 1 to 1024 bytes from hexadecimal (`0x`) or base64 (`0b`).
 #[must_use]
 pub fn decode(text: &str) -> Option<Vec<u8>> {
     let (prefix, digits) = text.split_at_checked(2)?;
@@ -164,7 +165,7 @@ fn decode_hex(digits: &str) -> Option<Vec<u8>> {
                 .and_then(|value| u8::try_from(value).ok())
         })
         .collect::<Option<_>>()?;
-    // An odd count: the leading zero is left out.
+    // An odd number of digits means that the leading zero was omitted.
     let (first, rest) = nibbles.split_at(nibbles.len() % 2);
     let mut bytes = first.to_vec();
     bytes.extend(rest.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]));

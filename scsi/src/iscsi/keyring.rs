@@ -1,50 +1,50 @@
-//! The CHAP names and secrets of a file.
+//! Parses a file of CHAP names and secrets.
 //!
 //! ```text
-//!   # who      name     secret
+//!   # role     name     secret
 //!   initiator  node-1   a secret of twelve characters or more
 //!   target     disk     another one
 //! ```
 //!
-//! `initiator` lines are what initiators prove themselves with: an initiator uses the one that its URL names
-//! (or the only one), a target takes them all. A `target` line is what the target proves itself with: an
-//! initiator that has one refuses a target that cannot.
+//! `initiator` lines hold the initiators' credentials. An initiator uses the line that its URL
+//! names (or the only one), and a target accepts them all. A `target` line holds the target's
+//! credentials, and makes an initiator reject any target that fails to authenticate.
 //!
-//! One format for both ends, so that one file can be copied. The secret goes from its first to its last
-//! character that is no white space, and ends before a comment: white space and `#`. Quotes around it are not part of it, and
-//! keep a comment's beginning inside.
+//! Both sides use the same format, so the file can be copied. A secret is trimmed of whitespace and
+//! ends before a comment (whitespace followed by `#`). Surrounding quotes are stripped, and a `#`
+//! inside them starts no comment.
 
 use crate::iscsi::chap::{Credentials, Secret};
 
-/// How many initiators a file may name: as many as a target has sessions.
+/// Maximum number of initiators in a file, equal to a target's session limit.
 const INITIATORS_MAX: usize = 64;
 
-/// The longest file. Every line with the longest name and secret.
+/// Maximum file size in bytes, enough for the longest name and secret on every line.
 pub const FILE_BYTES_MAX: u64 = 64 * 1024;
 
 /// Names and secrets.
 #[derive(Clone, Debug, Default)]
 pub struct Keyring {
-    /// What initiators prove themselves with.
+    /// The initiators' credentials.
     pub initiators: Vec<Credentials>,
-    /// What the target proves itself with.
+    /// The target's credentials.
     pub target: Option<Credentials>,
 }
 
-/// What is wrong with a file of secrets. Never repeats what may be a secret.
+/// An error in a secrets file. Never includes text that may be a secret.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("line {line}: {why}")]
 pub struct KeyringError {
-    /// Which line, from 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// What is wrong with it.
+    /// A description of the problem.
     pub why: String,
 }
 
 impl Keyring {
-    /// Reads the bytes of a file as editors save them: with a byte-order mark, in UTF-16, with any line ends. A comment
-    /// may be in any encoding; a name or a secret that is neither UTF-8 nor UTF-16 is refused, for its bytes would depend
-    /// on the editor.
+    /// Parses a file, accepting a byte-order mark, UTF-16 and any line endings. Comments may use
+    /// any encoding. Names and secrets must be UTF-8 or UTF-16, because their bytes would otherwise
+    /// depend on the editor.
     ///
     /// # Errors
     /// [`KeyringError`].
@@ -52,7 +52,7 @@ impl Keyring {
         let text = match bytes {
             [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
             [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-            // Text begins with a character of ASCII here: a zero beside it is the other half of it.
+            // The first character is ASCII, so an adjacent zero byte indicates UTF-16.
             [1..=u8::MAX, 0, ..] => utf16(bytes, u16::from_le_bytes),
             [0, 1..=u8::MAX, ..] => utf16(bytes, u16::from_be_bytes),
             [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8_lossy(rest).into_owned(),
@@ -129,10 +129,10 @@ impl Keyring {
         }
     }
 
-    /// What to prove oneself with under this user name, or the only one there is.
+    /// Returns the credentials for `user`, or the only ones if `user` is `None`.
     ///
     /// # Errors
-    /// Why there is none.
+    /// Fails if there is no unique match.
     pub fn choose(&self, user: Option<&str>) -> Result<&Credentials, String> {
         match (user, self.initiators.as_slice()) {
             (Some(user), all) => all
@@ -147,7 +147,7 @@ impl Keyring {
         }
     }
 
-    /// Is there a secret that is too short for a network that others can read?
+    /// Returns whether any secret is too short to be safe against eavesdropping.
     #[must_use]
     pub fn has_short_secret(&self) -> bool {
         self.initiators
@@ -157,7 +157,7 @@ impl Keyring {
     }
 }
 
-/// What cannot be decoded becomes a character that no name and no secret may have.
+/// Decodes UTF-16. Invalid units become U+FFFD, which is rejected in names and secrets.
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
     let units: Vec<u16> = bytes
         .chunks_exact(2)
@@ -166,7 +166,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
     String::from_utf16_lossy(&units)
 }
 
-/// A word or a secret as it is meant: without quotes around it, and without a comment behind it.
+/// Strips surrounding quotes and a trailing comment.
 fn bare(text: &str) -> &str {
     for quote in ['"', '\''] {
         let quoted = text.strip_prefix(quote);
@@ -180,7 +180,8 @@ fn bare(text: &str) -> &str {
     without_comment(text)
 }
 
-/// A `#` begins a comment behind white space. A secret may begin with one, and have one inside.
+/// Strips a comment, which starts with `#` after whitespace. A secret may start with or contain
+/// `#`.
 fn without_comment(text: &str) -> &str {
     let begins = |(at, _): &(usize, &str)| {
         let before = &text[..*at];
@@ -193,7 +194,7 @@ fn without_comment(text: &str) -> &str {
     text[..end].trim_end()
 }
 
-/// The first word, and the rest.
+/// Splits off the first word.
 fn split(line: &str) -> (&str, &str) {
     match line.split_once(char::is_whitespace) {
         Some((word, rest)) => (word, rest.trim_start()),

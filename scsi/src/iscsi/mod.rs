@@ -1,20 +1,21 @@
-//! iSCSI (RFC 7143): SCSI commands over TCP, both ends.
+//! iSCSI (RFC 7143): SCSI commands over TCP, as initiator and as target.
 //!
-//! | module | what it is | touches the world |
+//! | module | contents | I/O |
 //! |---|---|---|
-//! | [`pdu`] | PDUs as values, frames out of a byte stream, digests | no |
+//! | [`pdu`] | PDUs as values, framing, digests | no |
 //! | [`text`] | `key=value` lists of login and text requests | no |
-//! | [`negotiation`] | the operational parameters and how both ends agree on them | no |
+//! | [`negotiation`] | negotiation of the operational parameters | no |
 //! | [`name`] | iSCSI names | no |
-//! | [`chap`] | the computation and the encodings of CHAP | no |
-//! | [`keyring`] | CHAP names and secrets out of a file's text | no |
+//! | [`chap`] | CHAP computation and encodings | no |
+//! | [`keyring`] | parsing of CHAP names and secrets | no |
 //! | [`serial`] | serial-number arithmetic of CmdSN, StatSN and DataSN | no |
-//! | `initiator` | a session over TCP, as a [`crate::device::Device`] | its driver |
-//! | `target` | a [`crate::logical_unit`] over a file, for any initiator | its server and store |
+//! | `initiator` | a session over TCP, as a [`crate::device::Device`] | driver |
+//! | `target` | a file-backed [`crate::logical_unit`], for any initiator | server, store |
 //!
-//! What this implementation is: one connection a session (MaxConnections=1), a lost connection ends its
-//! session (ErrorRecoveryLevel=0), no markers. A session that comes back is a new login; a registration
-//! survives it because it belongs to initiator name, ISID and target port, not to the session.
+//! This implementation uses one connection per session (MaxConnections=1) and no markers. A lost
+//! connection terminates its session (ErrorRecoveryLevel=0), so reconnecting takes a new login. A
+//! registration survives that, because it belongs to the initiator name, ISID and target port, not
+//! to the session.
 
 pub mod chap;
 #[cfg(feature = "initiator")]

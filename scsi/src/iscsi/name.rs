@@ -2,10 +2,11 @@
 
 use crate::wire::transport_id::ISCSI_NAME_LENGTH_MAX;
 
-/// Is this an iSCSI name (RFC 7143 4.2.7.1)? Its type and its characters are looked at, not whose it is.
+/// Validates the type and characters of an iSCSI name (RFC 7143 4.2.7.1), but not its naming
+/// authority.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Returns a description of the problem.
 pub fn check_name(name: &str) -> Result<(), String> {
     if !["iqn.", "eui.", "naa."]
         .iter()

@@ -1,50 +1,51 @@
-//! The operational parameters of a session, and how both ends agree on them (RFC 7143 section 13).
+//! Negotiation of a session's operational parameters (RFC 7143 section 13).
 //!
-//! | key | the result is | ours |
+//! | key | result | our value |
 //! |---|---|---|
-//! | HeaderDigest, DataDigest | the first of the offer that the other takes | CRC32C or None |
+//! | HeaderDigest, DataDigest | first offered value that the peer accepts | CRC32C or None |
 //! | InitialR2T | Yes if either says Yes | as configured |
 //! | ImmediateData | Yes if both say Yes | as configured |
-//! | MaxBurstLength, FirstBurstLength, MaxOutstandingR2T | the smaller | as configured |
-//! | DefaultTime2Wait | the larger | 2 |
-//! | DefaultTime2Retain, ErrorRecoveryLevel | the smaller | 0: a lost session is gone |
-//! | MaxConnections | the smaller | 1 |
+//! | MaxBurstLength, FirstBurstLength, MaxOutstandingR2T | minimum | as configured |
+//! | DefaultTime2Wait | maximum | 2 |
+//! | DefaultTime2Retain, ErrorRecoveryLevel | minimum | 0: no session recovery |
+//! | MaxConnections | minimum | 1 |
 //! | DataPDUInOrder, DataSequenceInOrder | Yes if either says Yes | Yes |
-//! | MaxRecvDataSegmentLength | each end declares its own | as configured |
+//! | MaxRecvDataSegmentLength | each side declares its own | as configured |
 //!
 //! Invariants:
-//! * [`respond`] answers every key that wants an answer, and what it answers is what it puts in force;
-//! * [`conclude`] puts in force only answers that the offer allowed;
+//! * [`respond`] replies to every key that requires a reply, and applies the values that it replies
+//!   with.
+//! * [`conclude`] applies only replies that the offer allowed.
 //! * FirstBurstLength never exceeds MaxBurstLength.
 
 use super::pdu::Digests;
 use super::text::{IRRELEVANT, NOT_UNDERSTOOD, Pairs, REJECT, number};
 
-/// What one end wants, and how much it takes.
+/// One side's preferences and limits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Wishes {
-    /// How digests are offered, and which are taken.
+    /// Which digests are offered and accepted.
     pub digests: DigestWish,
     /// Every write waits for an R2T.
     pub initial_r2t: bool,
-    /// Data may travel in a SCSI Command.
+    /// Whether a SCSI Command may carry data.
     pub immediate_data: bool,
-    /// The longest data segment that this end takes.
+    /// The longest data segment that this side accepts.
     pub receive_bytes_max: u32,
     /// The longest burst of data that one R2T asks for.
     pub max_burst_bytes: u32,
-    /// The most unsolicited data.
+    /// Maximum number of unsolicited bytes.
     pub first_burst_bytes: u32,
 }
 
-/// What one end thinks of digests.
+/// One side's digest policy.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum DigestWish {
-    /// Not offered; taken where the other end prefers them.
+    /// Digests are not offered, but are accepted if the peer prefers them.
     Unwanted,
-    /// Offered before None.
+    /// CRC32C is offered ahead of no digest.
     Preferred,
-    /// Nothing else is offered or taken.
+    /// Only CRC32C is offered or accepted.
     Required,
 }
 
@@ -83,27 +84,27 @@ impl Default for Wishes {
     }
 }
 
-/// What is in force.
+/// The parameters in effect.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Parameters {
     /// Digests on the connection.
     pub digests: Digests,
     /// Every write waits for an R2T.
     pub initial_r2t: bool,
-    /// Data may travel in a SCSI Command.
+    /// Whether a SCSI Command may carry data.
     pub immediate_data: bool,
-    /// The longest data segment that the *other* end takes.
+    /// The longest data segment that the *peer* accepts.
     pub send_bytes_max: u32,
     /// The longest burst of data that one R2T asks for.
     pub max_burst_bytes: u32,
-    /// The most unsolicited data.
+    /// Maximum number of unsolicited bytes.
     pub first_burst_bytes: u32,
     /// How many R2Ts of one task may be unanswered.
     pub outstanding_r2t_max: u32,
 }
 
 impl Default for Parameters {
-    /// What holds while nothing is negotiated.
+    /// Returns the values that apply before negotiation.
     fn default() -> Self {
         Self {
             digests: Digests::default(),
@@ -120,25 +121,25 @@ impl Default for Parameters {
 /// The range of every length (RFC 7143 13.12 to 13.14).
 const LENGTHS: std::ops::RangeInclusive<u32> = 512..=0xff_ffff;
 
-/// The other end broke the rules of negotiation.
+/// The peer violated the negotiation rules.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum NegotiationError {
     /// A key was negotiated twice.
     #[error("the key {0} was negotiated twice")]
     Repeated(String),
-    /// An answer that the offer did not allow.
+    /// A reply that the offer did not allow.
     #[error("{key}={value} is no answer to what was offered")]
     Unoffered {
         /// The key.
         key: String,
-        /// The answer.
+        /// The value in the reply.
         value: String,
     },
 }
 
-/// Answers an offer: takes the keys of `offer` that belong here into force and appends an answer for each.
+/// Applies the operational keys of `offer`, and appends a reply for each.
 ///
-/// Keys that name and authenticate (`InitiatorName`, `AuthMethod`, `CHAP_*`, …) are not looked at.
+/// Identity and authentication keys (`InitiatorName`, `AuthMethod`, `CHAP_*`, …) are ignored.
 ///
 /// # Errors
 /// [`NegotiationError::Repeated`].
@@ -151,7 +152,7 @@ pub fn respond(
     if let Some(key) = offer.repeated() {
         return Err(NegotiationError::Repeated(key.to_owned()));
     }
-    // The first burst is bounded by the longest burst, wherever that stands in the text.
+    // Handle FirstBurstLength last, because MaxBurstLength limits it.
     let (early, late): (Vec<_>, Vec<_>) = offer
         .iter()
         .filter(|(key, _)| !is_identity(key))
@@ -164,7 +165,7 @@ pub fn respond(
     Ok(())
 }
 
-/// Keys that say who it is, not how to talk.
+/// Returns whether `key` is an identity or authentication key.
 fn is_identity(key: &str) -> bool {
     matches!(
         key,
@@ -180,7 +181,7 @@ fn is_identity(key: &str) -> bool {
     ) || key.starts_with("CHAP_")
 }
 
-/// The answer to one key; none for a declaration.
+/// Returns the reply to one key, or `None` for a declaration.
 fn respond_to(
     key: &str,
     value: &str,
@@ -211,7 +212,7 @@ fn respond_to(
         }),
         "MaxBurstLength" => {
             let answer = smaller(wishes.max_burst_bytes, &mut parameters.max_burst_bytes);
-            // Holds too where no FirstBurstLength follows.
+            // The limit applies even if FirstBurstLength is not offered.
             parameters.first_burst_bytes =
                 parameters.first_burst_bytes.min(parameters.max_burst_bytes);
             answer
@@ -273,7 +274,7 @@ fn boolean(offer: &str, force: &mut bool, result: impl Fn(bool) -> bool) -> Stri
     if *force { "Yes" } else { "No" }.to_owned()
 }
 
-/// What an initiator offers.
+/// Appends the initiator's offer.
 pub fn offer(wishes: &Wishes, offer: &mut Pairs) {
     let yes = |on| if on { "Yes" } else { "No" };
     offer.push("HeaderDigest", wishes.digests.offer());
@@ -295,10 +296,10 @@ pub fn offer(wishes: &Wishes, offer: &mut Pairs) {
     offer.push("DataSequenceInOrder", "Yes");
 }
 
-/// Takes the answers to [`offer`] into force, and answers what the target offers by itself.
+/// Applies the target's replies to [`offer`], and its own declarations.
 ///
 /// # Errors
-/// [`NegotiationError`] when an answer is not one that the offer allowed.
+/// [`NegotiationError`] if the offer did not allow a reply.
 pub fn conclude(
     answers: &Pairs,
     wishes: &Wishes,
@@ -321,7 +322,7 @@ pub fn conclude(
     Ok(())
 }
 
-/// Takes one answer into force, if it is allowed.
+/// Applies one reply, and returns whether it is allowed.
 fn conclude_one(key: &str, value: &str, wishes: &Wishes, parameters: &mut Parameters) -> bool {
     let at_most = |own: u32, force: &mut u32| match number(value) {
         Some(bytes) if (512..=own).contains(&bytes) => {
@@ -331,7 +332,7 @@ fn conclude_one(key: &str, value: &str, wishes: &Wishes, parameters: &mut Parame
         Some(_) | None => false,
     };
     let agreed = |own: bool, either: bool, force: &mut bool| {
-        // Where one Yes decides, our Yes leaves nothing else; where one No decides, our No.
+        // The reply must match our Yes for an OR key, and our No for an AND key.
         let answer = match value {
             "Yes" => true,
             "No" => false,
@@ -351,8 +352,7 @@ fn conclude_one(key: &str, value: &str, wishes: &Wishes, parameters: &mut Parame
         "MaxOutstandingR2T" | "MaxConnections" => number(value) == Some(1),
         "ErrorRecoveryLevel" => number(value) == Some(0),
         "DataPDUInOrder" | "DataSequenceInOrder" => value == "Yes",
-        // Times of a recovery that does not happen here, and keys that were not offered: a target may
-        // say what it likes.
+        // Accept any value for recovery times, which are unused, and for keys not offered.
         _ => true,
     }
 }
@@ -375,7 +375,7 @@ mod tests {
         Pairs::parse(text.replace(' ', "\0").as_bytes()).unwrap()
     }
 
-    /// The answers to an offer as one line, and what is then in force.
+    /// Returns the replies to an offer as one line, and the resulting parameters.
     fn answered(text: &str, wishes: &Wishes) -> (String, Parameters) {
         let (mut parameters, mut answers) = (Parameters::default(), Pairs::new());
         respond(&pairs(text), wishes, &mut parameters, &mut answers).unwrap();

@@ -1,7 +1,8 @@
-//! Serial-number arithmetic on 32 bits (RFC 1982, as RFC 7143 4.2.2.1 asks for CmdSN, StatSN, DataSN).
+//! 32-bit serial-number arithmetic (RFC 1982), required by RFC 7143 4.2.2.1 for CmdSN, StatSN and
+//! DataSN.
 //!
-//! Numbers wrap around; of two that are less than 2^31 apart, one is the later. `Serial` has no `Ord`, for
-//! this order is not transitive; ask [`Serial::is_before`].
+//! Numbers wrap around, and are ordered if they are less than 2^31 apart. This order is not
+//! transitive, so `Serial` has no `Ord`; use [`Serial::is_before`].
 
 use std::fmt;
 
@@ -10,19 +11,19 @@ use std::fmt;
 pub struct Serial(pub u32);
 
 impl Serial {
-    /// The next one.
+    /// Returns the next number.
     #[must_use]
     pub const fn next(self) -> Self {
         self.plus(1)
     }
 
-    /// So many later.
+    /// Adds `count`, wrapping around.
     #[must_use]
     pub const fn plus(self, count: u32) -> Self {
         Self(self.0.wrapping_add(count))
     }
 
-    /// How many steps lie from `earlier` to this one, if this one is not before it.
+    /// Returns the distance from `earlier` to `self`, or `None` if `self` comes first.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Option<u32> {
         let distance = self.0.wrapping_sub(earlier.0);
@@ -33,7 +34,7 @@ impl Serial {
         }
     }
 
-    /// Is it earlier than the other? Two that are exactly 2^31 apart are before each other in neither way.
+    /// Returns whether `self` precedes `other`. Numbers exactly 2^31 apart are unordered.
     #[must_use]
     pub const fn is_before(self, other: Self) -> bool {
         matches!(other.since(self), Some(1..))

@@ -5,8 +5,8 @@
 //! ```
 //!
 //! Invariants:
-//! * a list holds at most [`PAIRS_MAX`] pairs, and a text gathered from several PDUs at most [`TEXT_BYTES_MAX`]
-//!   bytes, whatever arrives;
+//! * a list holds at most [`PAIRS_MAX`] pairs, and a text gathered from several PDUs at most
+//!   [`TEXT_BYTES_MAX`] bytes, whatever arrives;
 //! * emitting what was parsed gives the same list.
 
 use std::fmt;
@@ -14,7 +14,8 @@ use std::fmt;
 /// How many pairs one text may have. A whole login has about 25, a discovery of one target 2.
 pub const PAIRS_MAX: usize = 256;
 
-/// How long a text may be that goes over several PDUs. RFC 7143 6.1 wants at least 8192 received.
+/// Maximum length of a text that spans several PDUs. RFC 7143 6.1 requires accepting at least 8192
+/// bytes.
 pub const TEXT_BYTES_MAX: usize = 64 * 1024;
 
 /// RFC 7143 6.1: a key name has at most 63 characters.
@@ -23,28 +24,28 @@ const KEY_BYTES_MAX: usize = 63;
 /// The longest value. RFC 7143 6.1 says 255, but binary values may have 1024 bytes, in hexadecimal.
 const VALUE_BYTES_MAX: usize = 2 + 2 * 1024;
 
-/// The answer to a key that is not known.
+/// The reply to an unknown key.
 pub const NOT_UNDERSTOOD: &str = "NotUnderstood";
-/// The answer to a value that cannot be taken.
+/// The reply to an unacceptable value.
 pub const REJECT: &str = "Reject";
-/// The answer to a key that means nothing beside another.
+/// The reply to a key that another key makes irrelevant.
 pub const IRRELEVANT: &str = "Irrelevant";
 
 /// Why a text is not a list of pairs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum TextError {
-    /// Longer than is taken, or too many pairs.
+    /// The text is too long or has too many pairs.
     #[error("the text is too long")]
     TooLong,
-    /// Something that is no pair. The offset counts from the start of the text.
+    /// An entry is not a `key=value` pair.
     #[error("no key=value pair at byte {offset} of the text")]
     NotAPair {
-        /// Where it starts.
+        /// The entry's byte offset in the text.
         offset: usize,
     },
 }
 
-/// A list of pairs, in order. A key may stand there several times (`TargetAddress` of a discovery).
+/// An ordered list of pairs. A key may repeat, as `TargetAddress` does in a discovery.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub struct Pairs(Vec<(String, String)>);
 
@@ -55,7 +56,7 @@ impl Pairs {
         Self(Vec::new())
     }
 
-    /// The pairs of this text. The NUL behind the last one may be missing.
+    /// Parses a text. The final NUL is optional.
     ///
     /// # Errors
     /// [`TextError`].
@@ -78,7 +79,7 @@ impl Pairs {
         Ok(Self(pairs))
     }
 
-    /// The text.
+    /// Encodes the pairs as text.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         let mut text = Vec::new();
@@ -91,11 +92,11 @@ impl Pairs {
         text
     }
 
-    /// Adds a pair at the end.
+    /// Appends a pair.
     ///
     /// # Panics
-    /// When key or value could not be parsed again. Keys are literals; values are checked where they come
-    /// from outside.
+    /// Panics if the key or value is invalid. Keys are literals, and external values are validated
+    /// on input.
     pub fn push(&mut self, key: &str, value: impl Into<String>) {
         let value = value.into();
         assert!(is_key(key), "{key}: not a key");
@@ -117,7 +118,7 @@ impl Pairs {
             .map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
-    /// A key that stands there twice: not allowed where values are negotiated (RFC 7143 6.2).
+    /// Returns a duplicate key, if any. Duplicates are forbidden in negotiation (RFC 7143 6.2).
     #[must_use]
     pub fn repeated(&self) -> Option<&str> {
         let mut keys: Vec<&str> = self.iter().map(|(key, _)| key).collect();
@@ -126,14 +127,14 @@ impl Pairs {
             .find_map(|pair| (pair[0] == pair[1]).then_some(pair[0]))
     }
 
-    /// Are there none?
+    /// Returns whether the list is empty.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
-/// Keys, and the values of all that are no part of an authentication.
+/// Redacts the values of CHAP keys.
 impl fmt::Debug for Pairs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut map = f.debug_map();
@@ -151,7 +152,7 @@ impl fmt::Debug for Pairs {
     }
 }
 
-/// Can this stand as a value?
+/// Returns whether `value` is a valid value for a pair.
 #[must_use]
 pub fn is_value(value: &str) -> bool {
     value.len() <= VALUE_BYTES_MAX && !value.contains('\0')
@@ -170,15 +171,15 @@ fn pair(part: &[u8]) -> Option<(String, String)> {
     (is_key(key) && is_value(value)).then(|| (key.to_owned(), value.to_owned()))
 }
 
-/// Gathers a text that goes over several PDUs.
+/// Reassembles a text that spans several PDUs.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Gather(Vec<u8>);
 
 impl Gather {
-    /// Adds one PDU's part. Gives the pairs when no more follows.
+    /// Adds one PDU's part of the text. Returns the pairs after the last part.
     ///
     /// # Errors
-    /// [`TextError`]; what was gathered is dropped.
+    /// [`TextError`]. The buffered text is discarded.
     pub fn push(&mut self, part: &[u8], more: bool) -> Result<Option<Pairs>, TextError> {
         if self.0.len() + part.len() > TEXT_BYTES_MAX {
             self.0 = Vec::new();
@@ -192,7 +193,7 @@ impl Gather {
     }
 }
 
-/// A number as login texts write it: decimal, or hexadecimal with 0x.
+/// Parses a number in a login text: decimal, or hexadecimal with `0x`.
 #[must_use]
 pub fn number(value: &str) -> Option<u32> {
     match value

@@ -1,4 +1,5 @@
-//! What both ends need of the world beside sockets: random bytes, and the file of secrets.
+//! OS services other than sockets that initiator and target share: random bytes and the secrets
+//! file.
 
 use super::keyring::{FILE_BYTES_MAX, Keyring};
 use std::fs::File;
@@ -16,11 +17,11 @@ pub(super) fn random<const N: usize>() -> io::Result<[u8; N]> {
     Ok(bytes)
 }
 
-/// Reads a file of CHAP names and secrets. One that others than its owner may read is refused: then its
-/// secrets are none.
+/// Reads a file of CHAP names and secrets. Rejects a file that is accessible to anyone but its
+/// owner, because the secrets would be exposed.
 ///
 /// # Errors
-/// Why it cannot be used. Never repeats a secret.
+/// Returns a description of the problem, which never includes a secret.
 pub fn read_keyring(path: &Path) -> Result<Keyring, String> {
     let name = path.display();
     let file = File::open(path).map_err(|error| format!("{name}: {error}"))?;

@@ -1,7 +1,7 @@
-//! The kernel's structs and numbers, as its headers have them. No call is made here.
+//! Structs and constants from the kernel's headers. This module makes no system calls.
 //!
-//! Every struct has explicit padding (so that it is plain bytes), and its size and the offsets that
-//! matter are checked when this is compiled. Only 64-bit kernels: pointers travel as `u64`.
+//! Every struct has explicit padding, so that it is plain data, and its size and relevant offsets
+//! are checked at compile time. Only 64-bit kernels are supported: pointers are passed as `u64`.
 
 use bytemuck::{Pod, Zeroable};
 use std::mem::{offset_of, size_of};
@@ -89,15 +89,15 @@ pub(super) struct PrReservation {
 
 /// `struct pr_preempt`.
 ///
-/// **The names mislead.** The kernel sends `old_key` as RESERVATION KEY and `new_key` as SERVICE ACTION
-/// RESERVATION KEY, in its SCSI and in its NVMe driver: `old_key` is **ours**, `new_key` is **the
-/// victim's**. Its documentation has the pair the other way round.
+/// **The names mislead.** The kernel sends `old_key` as RESERVATION KEY and `new_key` as SERVICE
+/// ACTION RESERVATION KEY, in its SCSI and in its NVMe driver: `old_key` is **ours**, `new_key` is
+/// **the victim's**. Its documentation has the pair the other way round.
 #[repr(C)]
 #[derive(Clone, Copy, Pod, Zeroable, Debug)]
 pub(super) struct PrPreempt {
-    /// Ours.
+    /// The caller's key.
     pub(super) old_key: u64,
-    /// The victim's.
+    /// The victim's key.
     pub(super) new_key: u64,
     pub(super) kind: u32,
     pub(super) flags: u32,
@@ -117,7 +117,7 @@ pub(super) struct PrClear {
 #[derive(Clone, Copy, Pod, Zeroable, Debug)]
 pub(super) struct PrReadKeys {
     pub(super) generation: u32,
-    /// In: how many the array holds. Out: how many there are.
+    /// On input, the array's capacity. On output, the number of registered keys.
     pub(super) num_keys: u32,
     pub(super) keys_ptr: u64,
 }
@@ -141,7 +141,7 @@ const _: () = {
     assert!(size_of::<PrReadReservation>() == 0x10);
 };
 
-/// The type of the `IOC_PR_*` numbers.
+/// The ioctl type of `IOC_PR_*`.
 pub(super) const PR_TYPE: u8 = b'p';
 /// `PR_FL_IGNORE_KEY`.
 pub(super) const PR_FL_IGNORE_KEY: u32 = 1;
@@ -177,14 +177,15 @@ const _: () = {
     assert!(offset_of!(NvmePassthruCmd, timeout_ms) == 64);
 };
 
-/// The type of the NVMe numbers.
+/// The ioctl type of the NVMe requests.
 pub(super) const NVME_TYPE: u8 = b'N';
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The numbers as the kernel's headers print them, so that a wrong struct size or direction shows.
+    /// Compares with the values from the kernel's headers, to catch a wrong struct size or
+    /// direction.
     #[test]
     fn the_ioctl_numbers_are_the_kernels() {
         assert_eq!(

@@ -1,30 +1,31 @@
-//! A block device as a place to write on: a disk, a partition, a mapped device, a loop device.
+//! Inspects a block device before it is written to: a disk, partition, mapped device or loop
+//! device.
 //!
-//! By sysfs alone: nothing is opened, and nobody notices.
+//! Uses only sysfs, so the device is not opened and there are no side effects.
 
 use super::sysfs::{self, Roots};
 use super::users;
 use crate::disk::Usage;
 use std::path::Path;
 
-/// What is known of a block device before anybody writes to it.
+/// The identity and current users of a block device.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BlockDevice {
-    /// Its node (`/dev/sdb1`), whatever name it was asked for by.
+    /// The canonical device node, such as `/dev/sdb1`.
     pub node: String,
-    /// It is a part of a disk.
+    /// Whether the device is a partition.
     pub is_partition: bool,
-    /// The WWID of the disk that it is, or is a part of.
+    /// The WWID of the disk or, for a partition, of its parent disk.
     pub wwid: Option<String>,
-    /// Who makes that disk.
+    /// The disk's vendor.
     pub vendor: Option<String>,
-    /// Its model.
+    /// The disk's model.
     pub model: Option<String>,
-    /// Who on this host uses it, or the whole of the disk that it is a part of.
+    /// Local uses of the device or, for a partition, also of its parent disk as a whole.
     pub usages: Vec<Usage>,
 }
 
-/// The block device of this name; `None` when it is none of this kernel's.
+/// Looks up the block device at `path`. Returns `None` if the kernel has no such device.
 #[must_use]
 pub fn block_device(path: &Path, roots: &Roots) -> Option<BlockDevice> {
     let node = std::fs::canonicalize(path).ok()?;
@@ -47,7 +48,7 @@ pub fn block_device(path: &Path, roots: &Roots) -> Option<BlockDevice> {
     })
 }
 
-/// The loop devices that stand on this file.
+/// Returns the loop devices backed by this file.
 #[must_use]
 pub fn loop_devices_on(file: &Path, roots: &Roots) -> Vec<String> {
     let Ok(file) = std::fs::canonicalize(file) else {

@@ -1,8 +1,8 @@
-//! Errors of the system in words.
+//! Formatting of OS errors.
 
 use nix::errno::Errno;
 
-/// The error as `strerror` has it, and its name.
+/// Returns the error's `strerror` text and its symbolic name.
 pub(super) fn words(error: Errno) -> String {
     format!("{} ({error:?})", error.desc())
 }

@@ -1,4 +1,4 @@
-//! What a disk is, from what the kernel already asked it. Sends no command.
+//! Identifies a disk from data that the kernel has cached. Sends no commands.
 
 use super::resolve::ScsiDisk;
 use super::sysfs::{self, Roots};
@@ -8,10 +8,10 @@ use crate::wire::transport_id::TransportId;
 use crate::wire::vpd::{DeviceIdentification, UnitSerial};
 use std::path::Path;
 
-/// sysfs counts in these, whatever a logical block is.
+/// The unit of sizes in sysfs, regardless of the logical block size.
 const SECTOR_BYTES: u64 = 512;
 
-/// A SCSI disk.
+/// Returns the identity of a SCSI disk.
 pub(super) fn of_scsi(disk: &ScsiDisk, roots: &Roots) -> Identity {
     let device = &disk.device;
     let attribute = |name: &str| sysfs::text(&device.join(name));
@@ -35,7 +35,7 @@ pub(super) fn of_scsi(disk: &ScsiDisk, roots: &Roots) -> Identity {
     }
 }
 
-/// A multipath map: the identity of its paths, which are SCSI disks or NVMe namespaces, and the size of the map.
+/// Returns the identity of a multipath map: that of its SCSI or NVMe paths, with the map's size.
 pub(super) fn of_map(
     map: &str,
     paths: &[ScsiDisk],
@@ -53,7 +53,7 @@ pub(super) fn of_map(
     }
 }
 
-/// An NVMe namespace.
+/// Returns the identity of an NVMe namespace.
 pub(super) fn of_nvme(block: &str, roots: &Roots) -> Identity {
     let namespace = roots.block(block);
     let controller = namespace.join("device");
@@ -89,7 +89,7 @@ fn size(block: Option<&str>, roots: &Roots) -> (Option<u64>, Option<u32>) {
     (count, bytes)
 }
 
-/// How a SCSI device is attached, by the folders that it lies in.
+/// Infers a SCSI device's transport from its sysfs path.
 fn transport(device: &Path) -> Option<String> {
     let parts: Vec<String> = device
         .iter()
@@ -112,7 +112,7 @@ fn transport(device: &Path) -> Option<String> {
         .or_else(|| host_driver(device))
 }
 
-/// The folder of the host adapter above a SCSI device.
+/// Returns the sysfs directory of a SCSI device's host adapter.
 fn host_folder(device: &Path) -> Option<&Path> {
     device.ancestors().find(|folder| {
         sysfs::name_of(folder).is_some_and(|name| {
@@ -128,7 +128,7 @@ fn host_driver(device: &Path) -> Option<String> {
     sysfs::text(&host.join("scsi_host").join(name).join("proc_name"))
 }
 
-/// This host's end of the nexus, and the target port at the other, as far as the kernel tells.
+/// Returns the initiator port and target port of the nexus, as far as the kernel exposes them.
 pub(super) fn nexus_of_scsi(disk: &ScsiDisk) -> Option<NexusId> {
     let initiator = iscsi_initiator(&disk.device)
         .or_else(|| fc_initiator(&disk.device))
@@ -143,9 +143,9 @@ pub(super) fn nexus_of_scsi(disk: &ScsiDisk) -> Option<NexusId> {
     })
 }
 
-/// What an arbiter on this path locks. The address is every node's (sd, sg, bsg) and tells two paths apart
-/// although their ports are not known; the nexus is still the same when the path came back under another
-/// address while the first one's user lives.
+/// Returns the names that an arbiter locks for this path. The SCSI address is common to the sd, sg
+/// and bsg nodes, and distinguishes paths even if their ports are unknown. The nexus covers a path
+/// that reappears under a new address while its earlier user is still running.
 pub(super) fn lock_names_of_scsi(disk: &ScsiDisk) -> Vec<String> {
     let address = sysfs::name_of(&disk.device).map(|address| format!("scsi {address}"));
     let nexus = nexus_of_scsi(disk).filter(|nexus| match nexus {
@@ -159,13 +159,14 @@ pub(super) fn lock_names_of_scsi(disk: &ScsiDisk) -> Vec<String> {
     address.into_iter().chain(nexus).collect()
 }
 
-/// The same for a namespace: a host has one registration, whatever its controllers.
+/// Returns the lock names for a namespace. A host has one registration across all its controllers.
 pub(super) fn lock_names_of_nvme(block: &str, roots: &Roots) -> Vec<String> {
     let host = nexus_of_nvme(block, roots);
     vec![host.map_or_else(|| "nvme host".to_owned(), |host| host.to_string())]
 }
 
-/// The same for a map by the kernel's calls: all of its paths. A map without any is known by its name.
+/// Returns the lock names for a map accessed through `IOC_PR_*`: those of all its paths, or the
+/// map's name if it has none.
 pub(super) fn lock_names_of_map(
     map: &str,
     paths: &[ScsiDisk],
@@ -201,7 +202,7 @@ fn fc_initiator(device: &Path) -> Option<TransportId> {
     fixed_hex(&port).map(TransportId::FibreChannel)
 }
 
-/// Every phy of the adapter's port has the port's address.
+/// Returns the adapter's SAS address. All phys of a port share the port's address.
 fn sas_initiator(device: &Path) -> Option<TransportId> {
     let host = host_folder(device)?;
     let addresses: Vec<String> = sysfs::names(host)
@@ -224,7 +225,7 @@ fn sas_initiator(device: &Path) -> Option<TransportId> {
         .flatten()
 }
 
-/// Just so many bytes in hexadecimal, with or without `0x` and dashes.
+/// Parses exactly `N` bytes of hexadecimal, with optional `0x` and dashes.
 fn fixed_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
     let digits: Vec<u8> = text
         .strip_prefix("0x")

@@ -1,4 +1,5 @@
-//! The disks of this host that can have reservations, from sysfs alone: unprivileged, opens nothing.
+//! Lists this host's disks that may support reservations. Uses only sysfs, so it needs no
+//! privileges and opens no device.
 
 use super::identity;
 use super::resolve::{self, Node, Resolved};
@@ -6,7 +7,7 @@ use super::sysfs::{self, Roots};
 use super::users::Inventory;
 use crate::disk::{Identity, Usage};
 
-/// What a listed disk is.
+/// The type of a listed disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum ListedKind {
     /// One path to a SCSI disk.
@@ -20,21 +21,21 @@ pub enum ListedKind {
 /// One disk of this host.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Listed {
-    /// Its block node (`/dev/sdb`).
+    /// The block node, such as `/dev/sdb`.
     pub node: String,
-    /// Its generic node (`/dev/sg1`).
+    /// The SCSI generic node, such as `/dev/sg1`.
     pub generic: Option<String>,
-    /// What it is.
+    /// The type of disk.
     pub kind: ListedKind,
-    /// The nodes of the paths of a map.
+    /// For a multipath map, the device nodes of its paths.
     pub paths: Vec<String>,
-    /// What it is.
+    /// The disk's identity.
     pub identity: Identity,
-    /// What on this host uses it.
+    /// Uses of the disk on this host.
     pub usages: Vec<Usage>,
 }
 
-/// Every disk, by the order of the kernel's names.
+/// Lists all disks, sorted by kernel name.
 #[must_use]
 pub fn list(roots: &Roots) -> Vec<Listed> {
     let inventory = Inventory::read(roots);

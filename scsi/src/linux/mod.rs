@@ -1,21 +1,21 @@
-//! The real disks of a Linux host.
+//! Access to the real disks of a Linux host.
 //!
-//! | file | what it is | unsafe |
+//! | file | responsibility | unsafe |
 //! |---|---|---|
-//! | `open` | a node's name to a [`crate::disk::Disk`]: which way the verbs travel | |
-//! | `resolve`, `identity`, `users`, `block`, `list` | what a node is, who uses it, all disks: by sysfs alone | |
-//! | `sg_io`, `sg_queue` | SCSI commands, and resets | ioctl; write and read |
-//! | `ioc_pr` | the kernel's own persistent reservation calls | ioctl |
+//! | `open` | opens a node as a [`crate::disk::Disk`] and selects the backend | |
+//! | `resolve`, `identity`, `users`, `block`, `list` | disks and their users, from sysfs | |
+//! | `sg_io`, `sg_queue` | SCSI commands and resets | ioctl; write and read |
+//! | `ioc_pr` | the kernel's persistent reservation ioctls | ioctl |
 //! | `nvme` | NVMe reservation commands | ioctl |
-//! | `abi` | the kernel's structs, checked when compiled | |
+//! | `abi` | the kernel's structs, checked at compile time | |
 //!
 //! Invariants:
-//! * opening and listing change nothing, and nobody (udev) notices them;
-//! * every command is behind the caller's bound;
-//! * a privilege that is missing is named.
+//! * Opening and listing change nothing, and trigger no udev events.
+//! * Every command is subject to the caller's timeout.
+//! * Errors name any missing privilege.
 //!
-//! A process that is stuck in `IOC_PR_*`, in NVMe passthrough or in SG_IO on a block node cannot exit
-//! before the kernel lets it; on a generic node (`/dev/sgN`), which is preferred, it can.
+//! A process stuck in `IOC_PR_*`, NVMe passthrough or SG_IO on a block node cannot exit until the
+//! call returns. On a generic node (`/dev/sgN`), which is preferred, it can.
 
 mod abi;
 mod block;

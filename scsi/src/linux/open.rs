@@ -1,16 +1,17 @@
-//! Opening the nodes of a disk, non-blocking, and choosing the way of the verbs.
+//! Opens a disk's device nodes without blocking, and selects the backend for reservations.
 //!
-//! | the disk | with CAP_SYS_RAWIO | without |
+//! | disk | with CAP_SYS_RAWIO | without |
 //! |---|---|---|
-//! | one SCSI path | SG_IO on its generic node, else on the block node | `IOC_PR_*` on the block node |
-//! | a multipath map | SG_IO on each path by itself | `IOC_PR_*` on the map |
+//! | one SCSI path | SG_IO on the generic or else block node | `IOC_PR_*` on the block node |
+//! | a multipath map | SG_IO on each path separately | `IOC_PR_*` on the map |
 //! | a map over NVMe paths | passthrough on each path | `IOC_PR_*` on the map |
-//! | an NVMe namespace | passthrough | passthrough: the kernel decides |
+//! | an NVMe namespace | passthrough | passthrough, if the kernel permits |
 //!
-//! SG_IO on a map is never used: the map would send it down one path.
+//! For a map over NVMe paths, CAP_SYS_ADMIN decides instead. SG_IO is never used on a map, which
+//! would send the command down only one path.
 //!
-//! A path of a map whose node does not open is left out while another opens. An arbiter, which lives on, has it all the same: each
-//! command tries to open it, until it opens and leads to the same disk.
+//! A map's path that fails to open is skipped if another one opens. An arbiter is long-lived, so it
+//! keeps such a path: each command retries the open until it succeeds and reaches the same disk.
 
 use super::identity;
 use super::ioc_pr::{BlockNode, IocPr};
@@ -85,17 +86,17 @@ fn open_on_host(
     }
 }
 
-/// What reads the state of a disk whose verbs are the kernel's, on kernels whose own calls cannot.
+/// The fallback for reading the state on kernels whose `IOC_PR_*` ioctls cannot.
 enum Reader {
     /// SG_IO, by the first of these nodes that opens.
     Scsi(Vec<(String, Access)>),
     /// Passthrough on this namespace.
     Nvme(String),
-    /// Nothing.
+    /// No fallback.
     None,
 }
 
-/// What every step of opening needs to know.
+/// The context shared by all steps of opening a disk.
 struct Host<'a> {
     name: &'a str,
     options: &'a Options<'a>,
@@ -132,7 +133,8 @@ impl Host<'_> {
         })
     }
 
-    /// `IOC_PR_*` (else SG_IO): what was asked for, else what this process may use.
+    /// Returns whether to use `IOC_PR_*` rather than SG_IO, based on the options or else on
+    /// privileges.
     fn uses_the_kernels_calls(&self, remarks: &mut Vec<String>) -> Result<bool, OpenError> {
         let by_kernel = match self.options.via {
             None => !self.privileges.sys_rawio,
@@ -162,7 +164,7 @@ impl Host<'_> {
         }
     }
 
-    /// SG_IO on one path. On the generic node a thread that waits can be killed.
+    /// Opens one path for SG_IO. Prefers the generic node, where a blocked thread can be killed.
     fn sg_path(&self, disk: &ScsiDisk) -> Result<Path, OpenError> {
         let nodes = command_nodes(disk, self.roots);
         let (shown, named) = self.names_of(disk);
@@ -173,7 +175,8 @@ impl Host<'_> {
         })
     }
 
-    /// The same for a path that does not open now. Its nodes may be others when it does, and so may its disk.
+    /// Creates an SG_IO path that opens later. Its nodes, and even its disk, may have changed by
+    /// then.
     fn sg_path_later(&self, disk: &ScsiDisk) -> Option<Result<Path, OpenError>> {
         let wwid = identity::of_scsi(disk, self.roots).wwid?;
         let (shown, named) = self.names_of(disk);
@@ -188,7 +191,7 @@ impl Host<'_> {
         Some(path)
     }
 
-    /// How the path is shown; its nexus, and what an arbiter on it locks.
+    /// Returns the path's display name, nexus and arbiter lock names.
     fn names_of(&self, disk: &ScsiDisk) -> (String, (Option<NexusId>, Vec<String>)) {
         let shown = match &disk.block {
             Some(block) => self.roots.node(block),
@@ -207,7 +210,7 @@ impl Host<'_> {
         Ok(self.roots.node(block))
     }
 
-    /// SG_IO on this path, where this process may use it.
+    /// Returns an SG_IO reader for this path, if the process has the privilege.
     fn scsi_reader(&self, path: Option<&ScsiDisk>) -> Reader {
         match path {
             Some(path) if self.privileges.sys_rawio => {
@@ -217,7 +220,7 @@ impl Host<'_> {
         }
     }
 
-    /// `IOC_PR_*` on a block node; where the kernel cannot read by it, the path beside it does.
+    /// Opens a block node for `IOC_PR_*`, with `reader` as the fallback for reading the state.
     fn kernel_path(
         &self,
         node: &str,
@@ -246,7 +249,7 @@ impl Host<'_> {
         over_verbs(node, Way::IocPr, (None, lock_names), self.options, verbs)
     }
 
-    /// Each path by itself where that is allowed, so that each can be registered and watched.
+    /// Opens each path separately if permitted, so that each can be registered and monitored.
     fn open_multipath(
         &self,
         map: &str,
@@ -263,8 +266,8 @@ impl Host<'_> {
         Ok(self.mapped(map, (paths, &[]), opened, remarks))
     }
 
-    /// Each path by itself: any of them speaks for the host. The kernel's own calls on such a map unregister once a
-    /// path, which a host can do only once.
+    /// Opens each NVMe path separately; any of them acts for the whole host. `IOC_PR_*` on such a
+    /// map unregisters once per path, but a host can unregister only once.
     fn open_nvme_map(
         &self,
         map: &str,
@@ -287,7 +290,7 @@ impl Host<'_> {
         Ok(self.mapped(map, (&[], namespaces), opened, remarks))
     }
 
-    /// Passthrough on one namespace node.
+    /// Opens one namespace node for passthrough.
     fn nvme_path(&self, block: &str) -> Result<Path, OpenError> {
         let node = self.roots.node(block);
         let opened = node.clone();
@@ -298,7 +301,7 @@ impl Host<'_> {
         self.nvme_path_over(block, verbs)
     }
 
-    /// The same for a namespace node that does not open now.
+    /// Creates a passthrough path whose node is opened later.
     fn nvme_path_later(&self, block: &str) -> Option<Result<Path, OpenError>> {
         let wwid = identity::of_nvme(block, self.roots).wwid?;
         let (node, roots, name) = (self.roots.node(block), self.roots.clone(), block.to_owned());
@@ -320,7 +323,8 @@ impl Host<'_> {
         over_verbs(&node, Way::Nvme, named, self.options, verbs)
     }
 
-    /// The map as a whole: the kernel registers on every path, and sends the rest down one that works.
+    /// Opens the map as a whole. The kernel registers on every path, and sends other commands down
+    /// one working path.
     fn open_map(
         &self,
         map: &str,
@@ -348,8 +352,8 @@ impl Host<'_> {
         Ok(self.mapped(map, (paths, namespaces), vec![path], remarks))
     }
 
-    /// All paths of a map that can be opened, with a remark for each that cannot; an error when none can. An arbiter has those
-    /// too that may open later, behind the others.
+    /// Opens a map's paths, adding a remark for each failure. Fails if none opens. For an arbiter,
+    /// appends the paths that may open later.
     fn each_path<P>(
         &self,
         paths: &[P],
@@ -371,7 +375,7 @@ impl Host<'_> {
             return Err(last);
         }
         for (path, error) in failed {
-            // A privilege that is missing now is missing later.
+            // Retrying cannot fix a missing privilege.
             let may_open = !matches!(error, OpenError::NotPermitted { .. });
             let again = self.options.purpose == Purpose::Arbitrate && may_open;
             if let Some(path) = again.then(|| later(path)).flatten() {
@@ -410,7 +414,7 @@ impl Host<'_> {
                 let opened = node.clone();
                 let has_sys_admin = self.privileges.sys_admin;
                 let verbs = open_within(&node, self.options, move || {
-                    // Where the kernel cannot read by its calls, passthrough reads.
+                    // Read through passthrough if the kernel lacks the read ioctls.
                     let reader = Nvme::new(NamespaceNode::new(open_node(&opened)?), opened.clone());
                     let file = open_node(&opened)?;
                     let node = BlockNode::new(file, opened.clone(), has_sys_admin);
@@ -434,7 +438,7 @@ impl Host<'_> {
     }
 }
 
-/// The nodes that take commands, the better one first.
+/// Returns the nodes that accept commands, in order of preference.
 fn command_nodes(disk: &ScsiDisk, roots: &Roots) -> Vec<(String, Access)> {
     let generic = disk.generic.iter().map(|node| (node, Access::Write));
     let block = disk.block.iter().map(|node| (node, Access::Read));
@@ -444,7 +448,7 @@ fn command_nodes(disk: &ScsiDisk, roots: &Roots) -> Vec<(String, Access)> {
         .collect()
 }
 
-/// Refuses a node that has come to be another disk's meanwhile.
+/// Fails if the node now belongs to a different disk.
 fn same_disk(node: &str, wanted: &str, found: Option<String>) -> Result<(), OpenError> {
     if found.as_deref() == Some(wanted) {
         return Ok(());
@@ -459,13 +463,14 @@ fn same_disk(node: &str, wanted: &str, found: Option<String>) -> Result<(), Open
 /// How a node is opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Access {
-    /// Read-only: closing a block node that was open for writing makes udev look at the disk.
+    /// Read-only, because closing a writable block node makes udev probe the disk.
     Read,
-    /// For writing too: a generic node takes commands by writes, and nobody notices its closing.
+    /// Read-write. A generic node takes commands through `write`, and closing it has no side
+    /// effects.
     Write,
 }
 
-/// The first node that opens; the error of the last.
+/// Returns the first node that opens, or the last error.
 fn first_that_opens(name: &str, nodes: &[(String, Access)]) -> Result<(File, String), OpenError> {
     let mut last = OpenError::NoSuchObject {
         name: name.to_owned(),
@@ -483,7 +488,7 @@ fn open_node(node: &str) -> Result<File, OpenError> {
     open_for(node, Access::Read)
 }
 
-/// Non-blocking: else opening waits for the end of an error recovery.
+/// Opens a node in non-blocking mode, to avoid waiting for error recovery to finish.
 fn open_for(node: &str, access: Access) -> Result<File, OpenError> {
     File::options()
         .read(true)
@@ -517,12 +522,13 @@ mod tests {
     use std::path::PathBuf;
     use std::time::Duration;
 
-    /// A host with a map over `sda` and `sdb`, of which only `sda` has a node: a file, which answers no command.
+    /// A fake host with a map over `sda` and `sdb`. Only `sda` has a node: a regular file, on which
+    /// every command fails.
     struct Tree(PathBuf);
 
     impl Drop for Tree {
         fn drop(&mut self) {
-            // What cannot be removed is in a temporary folder.
+            // Ignore errors: this is a temporary directory.
             drop(fs::remove_dir_all(&self.0));
         }
     }
@@ -567,7 +573,7 @@ mod tests {
                 roots: &roots,
                 privileges: Privileges::of_this_process(&roots),
             };
-            // The one without a node comes first, and is to be the last path.
+            // The path without a node is listed first, but must end up last.
             let paths = ["1:0:1:0", "1:0:0:0"].map(|address| disk_at(self.0.join(address)));
             host.open_multipath("dm-0", &paths, Vec::new()).unwrap()
         }
@@ -599,7 +605,7 @@ mod tests {
         assert!(other.contains("another disk now, naa.6001405bb"), "{other}");
 
         tree.is_named("1:0:1:0", "naa.6001405aa");
-        // As the path says whose node was there: both files answer no command.
+        // Both paths now fail in the same way, since both nodes are regular files.
         let (first, second) = (said(&mut disk.paths[0]), said(&mut disk.paths[1]));
         assert_eq!(first.replace("/sda", "/sdb"), second);
     }

@@ -7,17 +7,18 @@ const SYS_RAWIO: u32 = 17;
 /// `CAP_SYS_ADMIN`.
 const SYS_ADMIN: u32 = 21;
 
-/// The capabilities that disks ask for.
+/// The capabilities that disk operations require.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Privileges {
-    /// PERSISTENT RESERVE and RESERVE by SG_IO, reading too.
+    /// CAP_SYS_RAWIO, needed for PERSISTENT RESERVE (including reads) and RESERVE through SG_IO.
     pub sys_rawio: bool,
-    /// Resets (with the other), NVMe passthrough, `IOC_PR_*` without a write-open.
+    /// CAP_SYS_ADMIN, needed for resets (with CAP_SYS_RAWIO), NVMe passthrough, and `IOC_PR_*` on a
+    /// read-only node.
     pub sys_admin: bool,
 }
 
 impl Privileges {
-    /// Those of this process; none where procfs does not tell.
+    /// Returns this process's capabilities. Assumes none if procfs does not report them.
     #[must_use]
     pub fn of_this_process(roots: &Roots) -> Self {
         let status = sysfs::table(&roots.proc.join("self/status")).unwrap_or_default();

@@ -1,17 +1,17 @@
-//! From a node to what it is, by sysfs alone. Opens nothing.
+//! Classifies a device node using only sysfs, without opening the device.
 //!
 //! ```text
-//!  name ──stat──> block or character, major:minor ──/sys/dev──> its folder ──> what it is
+//!  name ──stat──> block or character, major:minor ──/sys/dev──> sysfs directory ──> type
 //! ```
 //!
-//! | the folder says | it is |
+//! | sysfs directory | type |
 //! |---|---|
-//! | block, `partition` | a partition: refused, its disk is named |
-//! | block, `dm/uuid` starts with `mpath-` (or every slave is a path to one LUN) | a multipath map |
-//! | block, another `dm/` | a volume: refused, the disks below are named |
+//! | block, `partition` | a partition: rejected, naming its disk |
+//! | block, `dm/uuid` starts with `mpath-`, or all slaves lead to one LUN | a multipath map |
+//! | block, any other `dm/` | a volume: rejected, naming the underlying disks |
 //! | block, `device` in subsystem `scsi`, type 0, 14h or 0Eh | a SCSI disk |
 //! | block `nvmeXnY`, character `ngXnY` | an NVMe namespace |
-//! | character `nvmeX` | an NVMe controller: refused, its namespaces are named |
+//! | character `nvmeX` | an NVMe controller: rejected, naming its namespaces |
 //! | character, subsystem `scsi_generic` or `bsg` | its SCSI device |
 //! | anything else | not a disk, or one without reservations |
 
@@ -24,15 +24,15 @@ use std::path::{Path, PathBuf};
 /// A SCSI disk in sysfs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ScsiDisk {
-    /// The folder of the SCSI device (`…/2:0:1:0`).
+    /// The SCSI device's sysfs directory (`…/2:0:1:0`).
     pub(super) device: PathBuf,
-    /// Its block device (`sdb`), unless no disk driver is bound.
+    /// The block device (`sdb`), or `None` if no disk driver is bound.
     pub(super) block: Option<String>,
-    /// Its generic device (`sg1`), where the driver `sg` is loaded.
+    /// The generic device (`sg1`), if the `sg` driver is loaded.
     pub(super) generic: Option<String>,
 }
 
-/// What a name turned out to be.
+/// The device that a name resolves to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Resolved {
     /// One path to a SCSI disk.
@@ -41,7 +41,7 @@ pub(super) enum Resolved {
     Multipath {
         /// The map (`dm-3`).
         map: String,
-        /// Its paths, by name.
+        /// The SCSI paths, sorted by name.
         paths: Vec<ScsiDisk>,
         /// Paths that are NVMe namespaces: then `paths` is empty.
         namespaces: Vec<String>,
@@ -60,7 +60,7 @@ pub(super) enum Node {
     Character(u64, u64),
 }
 
-/// Finds out what the name stands for.
+/// Resolves the name of a device node.
 pub(super) fn resolve(name: &str, roots: &Roots) -> Result<Resolved, OpenError> {
     classify(name, stat(name)?, roots)
 }
@@ -121,7 +121,7 @@ fn no_reservations(name: &str, what: impl Into<String>) -> OpenError {
     }
 }
 
-/// The same from a device number.
+/// Resolves a device number.
 pub(super) fn classify(name: &str, node: Node, roots: &Roots) -> Result<Resolved, OpenError> {
     let (kind, major, minor) = match node {
         Node::Block(major, minor) => ("block", major, minor),
@@ -132,7 +132,7 @@ pub(super) fn classify(name: &str, node: Node, roots: &Roots) -> Result<Resolved
         .join("dev")
         .join(kind)
         .join(format!("{major}:{minor}"));
-    // A node whose device has gone stays behind where no udev cleans up.
+    // Without udev, a node can outlive its device.
     let gone = || OpenError::NoSuchObject {
         name: name.to_owned(),
     };
@@ -201,7 +201,8 @@ fn classify_character(
     Err(not_a_disk(name, "a character device", Vec::new()))
 }
 
-/// `nvme0n1`: not a partition, not a hidden path (`nvme0c1n1`).
+/// Returns whether the name is a namespace (`nvme0n1`), not a partition or hidden path
+/// (`nvme0c1n1`).
 fn is_namespace(kernel_name: &str) -> bool {
     let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     kernel_name
@@ -245,7 +246,7 @@ fn scsi_device(link: &Path) -> Option<PathBuf> {
     (is_scsi && device.join("vendor").exists()).then_some(device)
 }
 
-/// PERIPHERAL DEVICE TYPE (SPC-4 6.6.2): disks only.
+/// Accepts the device only if its PERIPHERAL DEVICE TYPE (SPC-4 6.6.2) is a disk.
 fn scsi_disk(name: &str, device: PathBuf) -> Result<Resolved, OpenError> {
     let peripheral = sysfs::number::<u8>(&device.join("type"));
     let other = match peripheral {
@@ -261,7 +262,7 @@ fn scsi_disk(name: &str, device: PathBuf) -> Result<Resolved, OpenError> {
     Err(not_a_disk(name, other, Vec::new()))
 }
 
-/// A SCSI disk by the folder of its device.
+/// Returns the SCSI disk with this sysfs device directory.
 pub(super) fn disk_at(device: PathBuf) -> ScsiDisk {
     ScsiDisk {
         block: sysfs::names(&device.join("block")).into_iter().next(),
@@ -308,7 +309,7 @@ fn classify_mapped(
         });
     }
     let below = below(folder, roots);
-    // kpartx names a partition of a map so; the map is its only slave.
+    // kpartx gives such UUIDs to a map's partitions, whose only slave is the map.
     if uuid.starts_with("part") && uuid.contains("-mpath-") {
         return Err(OpenError::Partition {
             name: name.to_owned(),
@@ -323,7 +324,8 @@ fn classify_mapped(
     Err(not_a_disk(name, what, below))
 }
 
-/// A map made by hand has no uuid. No other target takes the same LUN twice.
+/// Detects a manually created multipath map, which has no UUID. No other device-mapper target uses
+/// the same LUN twice.
 fn are_paths_to_one_lun(paths: &[ScsiDisk]) -> bool {
     let wwid = |disk: &ScsiDisk| sysfs::text(&disk.device.join("wwid"));
     let Some(first) = paths.first().and_then(wwid) else {

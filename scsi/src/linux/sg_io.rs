@@ -1,18 +1,19 @@
-//! One SCSI command through the kernel, and SG_SCSI_RESET.
+//! Sends SCSI commands and SG_SCSI_RESET through the kernel.
 //!
-//! Sends on `/dev/sgN` where the disk has such a node, else on `/dev/sdX`: on the generic node a thread
-//! that waits for a command can be killed, on the block node the kernel lets it wait for ever, and a
-//! process that exits waits with it. The generic node is used by its queue ([`super::sg_queue`] says why), the block
-//! node by SG_IO, which the kernel never starts again there.
+//! Prefers `/dev/sgN` to `/dev/sdX`. A thread blocked on the generic node can be killed, while one
+//! on the block node may wait forever and keep its process from exiting. The generic node is used
+//! through its queue ([`super::sg_queue`] explains why), and the block node through SG_IO, which
+//! the kernel never restarts there.
 //!
 //! Invariants:
-//! * opened non-blocking, and a block node read-only: opening and closing change nothing and wake nobody (udev);
-//! * the SAM status is taken from `status`, not from `masked_status`, which is shifted;
-//! * no more bytes are reported than the buffer holds, whatever `resid` says;
-//! * the kernel's own timeout is a little above the caller's bound, so that the caller is the first to
-//!   give up, and the kernel ends the command soon after.
+//! * Nodes are opened non-blocking, and block nodes read-only, so opening and closing change
+//!   nothing and trigger no udev event.
+//! * The SAM status comes from `status`, not from the shifted `masked_status`.
+//! * The reported length never exceeds the buffer, regardless of `resid`.
+//! * The kernel's timeout is slightly longer than the caller's, so the caller times out first and
+//!   the kernel aborts the command soon after.
 //!
-//! Blocks: belongs inside [`crate::device::bounded`].
+//! Calls block, so wrap the device with [`crate::device::bounded`].
 
 #![expect(unsafe_code, reason = "ioctl SG_IO and SG_SCSI_RESET")]
 
@@ -44,35 +45,35 @@ mod call {
 /// The longest sense data of SPC-4 (4.5: 252 bytes).
 const SENSE_MAX: usize = 252;
 
-/// How much later than the caller the kernel gives up.
+/// Amount by which the kernel's timeout exceeds the caller's.
 const KERNEL_MARGIN: Duration = Duration::from_millis(500);
 
-/// The kernel gives up no sooner than this: its error handler stops the whole host adapter for every
-/// command that it has to abort, so a short bound must not become a storm of aborts.
+/// Minimum kernel timeout. The kernel's error handler stalls the whole host adapter for each abort,
+/// so a short caller timeout must not cause a storm of aborts.
 const KERNEL_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
 /// The major number of generic nodes (`SCSI_GENERIC_MAJOR`).
 const GENERIC_MAJOR: u64 = 21;
 
-/// A SCSI disk by its generic node or its block node.
+/// A SCSI disk accessed through its generic node or block node.
 #[derive(Debug)]
 pub struct SgIo {
     node: Node,
     name: String,
 }
 
-/// How commands travel.
+/// The node through which commands are sent.
 #[derive(Debug)]
 enum Node {
-    /// By the queue of a generic node.
+    /// A generic node, used through its queue.
     Generic(Queue),
-    /// By SG_IO.
+    /// A node used through SG_IO.
     Block(File),
 }
 
 impl SgIo {
-    /// Sends on this open node; the name is for messages. A generic node is to be open for reading and writing: without
-    /// that only SG_IO is left, which may send twice.
+    /// Wraps an open node. `name` is used in messages. A generic node should be open read-write;
+    /// otherwise it is used through SG_IO, which may send a command twice.
     #[must_use]
     pub fn new(file: File, name: String) -> Self {
         let node = if is_queue(&file) {
@@ -83,7 +84,7 @@ impl SgIo {
         Self { node, name }
     }
 
-    /// Sends what the header says; what came of it stands in the header then.
+    /// Sends the command in `header`, and stores the result there.
     fn exchange(&mut self, header: &mut SgIoHdr) -> Result<(), DeviceError> {
         match &mut self.node {
             Node::Generic(queue) => queue.exchange(header).map_err(|failure| match failure {
@@ -95,9 +96,9 @@ impl SgIo {
                 )),
             }),
             Node::Block(file) => {
-                // SAFETY: SG_IO takes a pointer to a version 3 header, which `header` is; its three pointers lead
-                // to buffers of the lengths beside them, which outlive the call; the kernel writes only to the
-                // data of a data-in command, which came as `&mut`, and to the sense buffer.
+                // SAFETY: `header` is the version 3 header that SG_IO expects. Its three pointers
+                // refer to buffers of the stated lengths, which outlive the call. The kernel writes
+                // only to the sense buffer and to a data-in buffer, which is mutably borrowed.
                 let called = unsafe { call::sg_io(file.as_raw_fd(), header) };
                 called
                     .map(drop)
@@ -107,7 +108,7 @@ impl SgIo {
     }
 }
 
-/// Is this a generic node whose queue may be written to?
+/// Returns whether `file` is a generic node opened read-write.
 fn is_queue(file: &File) -> bool {
     let is_generic = fstat(file).is_ok_and(|node| {
         SFlag::from_bits_truncate(node.st_mode) & SFlag::S_IFMT == SFlag::S_IFCHR
@@ -118,7 +119,7 @@ fn is_queue(file: &File) -> bool {
     is_generic && is_writable
 }
 
-/// The kernel's timeout for a command with this bound.
+/// Returns the kernel timeout for the caller's timeout `bound`.
 fn kernel_timeout_ms(bound: Duration) -> u32 {
     let timeout = bound.saturating_add(KERNEL_MARGIN).max(KERNEL_TIMEOUT_MIN);
     u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX)
@@ -194,7 +195,7 @@ impl Device for SgIo {
     }
 }
 
-/// The error of the ioctl itself: it did not get as far as the device.
+/// Maps a failure of the ioctl itself. Except after EINTR, the command did not reach the device.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "the system's errors are open"
@@ -205,7 +206,7 @@ fn not_sent(error: Errno, name: &str) -> DeviceError {
         Errno::EPERM | Errno::EACCES => Unsent::NotPermitted(format!(
             "{name}: CAP_SYS_RAWIO (the kernel lets only root send this SCSI command)"
         )),
-        // Interrupted while it waited: the command may well be under way.
+        // The wait was interrupted, so the command may be in flight.
         Errno::EINTR => {
             return DeviceError::Transport(format!("{name}: interrupted by a signal"));
         }
@@ -242,7 +243,7 @@ fn reset_error(error: Errno, scope: ResetScope, name: &str) -> ResetError {
         Errno::EBUSY | Errno::EAGAIN => ResetError::Failed(format!(
             "{name}: the host adapter is in error recovery; try again when it is over"
         )),
-        // The driver has no handler for this scope, or the handler failed: the kernel says EIO to both.
+        // EIO means that the driver's handler for this scope is missing or has failed.
         Errno::EIO => ResetError::Failed(format!(
             "{name}: the driver has no {scope:?} reset, or it failed, and no wider one was allowed"
         )),
@@ -269,12 +270,12 @@ mod host {
     pub(super) const NEXUS_FAILURE: u16 = 0x11;
 }
 
-/// Driver status: sense data are there. Set beside CHECK CONDITION by older kernels.
+/// Driver status: sense data is present. Older kernels set it along with CHECK CONDITION.
 const DRIVER_SENSE: u16 = 0x08;
 /// Driver status: the kernel's timeout ran out.
 const DRIVER_TIMEOUT: u16 = 0x06;
 
-/// What a header that came back says. Pure.
+/// Decodes the result in a completed header, without I/O.
 fn decode(
     header: &SgIoHdr,
     sense: &[u8; SENSE_MAX],
@@ -299,7 +300,7 @@ fn decode(
     let sense = Sense::parse(&sense[..written]);
     match header.host_status {
         host::OK | host::TARGET_FAILURE => Ok(completion(status, sense)),
-        // A device that answered has answered, whatever else the adapter notes.
+        // A response from the device takes precedence over the host status.
         _ if status == Status::CHECK_CONDITION && sense.is_some() => Ok(completion(status, sense)),
         host::TIME_OUT => Err(DeviceError::TimedOut),
         host::BAD_TARGET => Err(DeviceError::NotSent(Unsent::NoPath(format!(
@@ -315,7 +316,8 @@ fn decode(
 
 fn host_words(status: u16) -> &'static str {
     match status {
-        // Also how commands end that were under way when their port went: not proof of "never sent".
+        // Commands in flight when a port disappears also get this status, so the command may have
+        // been sent.
         host::NO_CONNECT => "the connection is gone",
         host::BUS_BUSY => "the bus stayed busy",
         host::ABORT => "the command was aborted",

@@ -1,14 +1,15 @@
-//! The queue of a generic node (`/dev/sgN`): a write sends a command, a read brings what came of it.
+//! The queue of a generic node (`/dev/sgN`): a write submits a command, and a read returns its
+//! result.
 //!
-//! SG_IO on such a node sends twice: when the process is stopped and continued while it waits (by a signal, the freezer, a
-//! suspend, a tracer), the kernel starts the whole call again. The disk then performs a change a second time, and the
-//! first answer is lost with the attention that it brought. Here the sending is over when the write is, and a wait that
-//! starts again sends nothing.
+//! SG_IO on such a node can send a command twice. If the process is stopped and resumed while
+//! waiting (by a signal, the freezer, a suspend or a tracer), the kernel restarts the whole ioctl.
+//! The disk then applies the change again, and the first response is lost along with any unit
+//! attention. With the queue, only the write sends, so restarting the wait is harmless.
 //!
 //! Invariants:
-//! * one command at a time, and its answer is taken before the call returns: the kernel writes to the caller's buffers
-//!   in that read;
-//! * a command whose answer cannot be had closes the node, so that no later read brings it.
+//! * One command is in flight at a time. Its response is read before the call returns, because that
+//!   read fills the caller's buffers.
+//! * If a response cannot be read, the node is closed so that no later read returns it.
 
 use super::abi::SgIoHdr;
 use nix::errno::Errno;
@@ -17,40 +18,40 @@ use std::fs::File;
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::AsFd as _;
 
-/// Why a command brought no answer.
+/// Why a command got no response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Failure {
-    /// The kernel did not take it: nothing was sent.
+    /// The kernel rejected the command, so nothing was sent.
     Unsent(Errno),
-    /// It was sent, and its answer cannot be had.
+    /// The command was sent, but its response cannot be read.
     Lost(Errno),
 }
 
 /// An open generic node.
 #[derive(Debug)]
 pub(super) struct Queue {
-    /// None after an answer was lost.
+    /// The node, or `None` after a response was lost.
     file: Option<File>,
 }
 
 impl Queue {
-    /// The queue of this node, which is open for reading and writing, and does not block.
+    /// Wraps a node that is open read-write and non-blocking.
     pub(super) const fn new(file: File) -> Self {
         Self { file: Some(file) }
     }
 
-    /// The node, while it is of use.
+    /// Returns the node, unless it has been closed.
     pub(super) const fn file(&self) -> Option<&File> {
         self.file.as_ref()
     }
 
-    /// Sends the command of this header, and waits until the kernel has ended it. The buffers that the header names
-    /// must outlive the call.
+    /// Sends the command in `header` and waits for its completion. The header's buffers must
+    /// outlive the call.
     pub(super) fn exchange(&mut self, header: &mut SgIoHdr) -> Result<(), Failure> {
         let Some(file) = &self.file else {
             return Err(Failure::Unsent(Errno::ENODEV));
         };
-        // Not `write_all`: what was not taken as a whole was not taken.
+        // Not `write_all`: the driver accepts a header whole or not at all.
         let taken = (&*file).write(bytemuck::bytes_of(header));
         if let Err(error) = taken {
             return Err(Failure::Unsent(errno(&error)));
@@ -62,7 +63,7 @@ impl Queue {
     }
 }
 
-/// Waits for the answer. The kernel's own time-out ends every command.
+/// Waits for the response. The kernel's timeout guarantees that every command completes.
 fn answer(mut file: &File, header: &mut SgIoHdr) -> Result<(), Errno> {
     loop {
         let mut waiting = [PollFd::new(file.as_fd(), PollFlags::POLLIN)];
@@ -101,7 +102,7 @@ mod tests {
     use std::thread;
     use std::time::Duration;
 
-    /// A socket that keeps messages apart stands for the driver.
+    /// Creates a queue whose driver is simulated by a datagram socket.
     fn queue() -> (Queue, UnixDatagram) {
         let (ours, driver) = UnixDatagram::pair().unwrap();
         ours.set_nonblocking(true).unwrap();

@@ -1,17 +1,17 @@
-//! Reading sysfs and procfs: small text files and links, below roots that tests can move.
+//! Reads small files and links in sysfs and procfs, under roots that tests can replace.
 //!
-//! Never does: write, open a device node, or fail. What cannot be read is absent.
+//! Never writes, opens a device node or fails. Anything unreadable is treated as absent.
 
 use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-/// No attribute is longer; a VPD page of sysfs is at most this long.
+/// Maximum size of a sysfs attribute in bytes, including VPD pages.
 const ATTRIBUTE_MAX: u64 = 4096;
-/// The mount table of a host with very many containers.
+/// Maximum size of a procfs table in bytes, enough for the mounts of very many containers.
 const TABLE_MAX: u64 = 8 * 1024 * 1024;
 
-/// Where the kernel tells about itself.
+/// The mount points of the kernel's file systems.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Roots {
     /// `/sys`.
@@ -23,7 +23,7 @@ pub struct Roots {
 }
 
 impl Default for Roots {
-    /// Those of this host.
+    /// Returns this host's standard mount points.
     fn default() -> Self {
         Self {
             sys: "/sys".into(),
@@ -42,13 +42,13 @@ impl Roots {
             .to_string()
     }
 
-    /// The folder of a block device or partition in sysfs.
+    /// Returns the sysfs directory of a block device or partition.
     pub(super) fn block(&self, kernel_name: &str) -> PathBuf {
         self.sys.join("class/block").join(kernel_name)
     }
 }
 
-/// At most so many bytes of a file.
+/// Reads at most `limit` bytes of a file.
 fn bytes_up_to(path: &Path, most: u64) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     fs::File::open(path)
@@ -64,7 +64,7 @@ pub(super) fn bytes(path: &Path) -> Option<Vec<u8>> {
     bytes_up_to(path, ATTRIBUTE_MAX)
 }
 
-/// A table of procfs as text; bytes that are no text are replaced.
+/// Reads a procfs table as text, replacing invalid UTF-8.
 pub(super) fn table(path: &Path) -> Option<String> {
     bytes_up_to(path, TABLE_MAX).map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
@@ -77,12 +77,12 @@ pub(super) fn text(path: &Path) -> Option<String> {
     (!text.is_empty()).then(|| text.to_owned())
 }
 
-/// The number of an attribute.
+/// Parses an attribute as a number.
 pub(super) fn number<T: std::str::FromStr>(path: &Path) -> Option<T> {
     text(path)?.parse().ok()
 }
 
-/// The last part of what a link leads to.
+/// Returns the last component of a symlink's target.
 pub(super) fn link_name(path: &Path) -> Option<String> {
     name_of(&fs::read_link(path).ok()?)
 }
@@ -92,7 +92,7 @@ pub(super) fn name_of(path: &Path) -> Option<String> {
     Some(path.file_name()?.to_string_lossy().into_owned())
 }
 
-/// The names in a folder, sorted; none when there is no such folder.
+/// Returns the sorted names in a directory, or an empty list if it does not exist.
 pub(super) fn names(path: &Path) -> Vec<String> {
     let mut names: Vec<String> = fs::read_dir(path)
         .into_iter()
@@ -103,7 +103,7 @@ pub(super) fn names(path: &Path) -> Vec<String> {
     names
 }
 
-/// The names of the folder that are partitions of the block device in it.
+/// Returns the partition names in a block device's sysfs directory.
 pub(super) fn partitions(block: &Path) -> Vec<String> {
     names(block)
         .into_iter()

@@ -1,4 +1,4 @@
-//! Names to disks, and their users, on made-up trees of sysfs and procfs.
+//! Tests name resolution and usage detection on fake sysfs and procfs trees.
 
 use super::resolve::{Node, Resolved, classify, disk_of_block, resolve};
 use super::*;
@@ -12,14 +12,14 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-/// A made-up host below a folder of its own, removed when the test ends.
+/// A fake host in a temporary directory, which is removed on drop.
 struct Tree {
     root: PathBuf,
 }
 
 impl Drop for Tree {
     fn drop(&mut self) {
-        // What cannot be removed is in a temporary folder.
+        // Ignore errors: this is a temporary directory.
         drop(fs::remove_dir_all(&self.root));
     }
 }
@@ -66,7 +66,7 @@ impl Tree {
         symlink(to, from).unwrap();
     }
 
-    /// A block device in this folder of `sys/devices`.
+    /// Creates a block device in this subdirectory of `sys/devices`.
     fn block(&self, folder: &str, name: &str, number: &str) -> PathBuf {
         let path = format!("sys/devices/{folder}/{name}");
         self.file(&format!("{path}/dev"), number);
@@ -80,7 +80,7 @@ impl Tree {
         full
     }
 
-    /// A SCSI disk `sdX` at `H:C:T:L` in this folder, with the WWID.
+    /// Creates a SCSI disk `sdX` with this `H:C:T:L` address and WWID.
     fn scsi(&self, above: &str, address: &str, name: &str, number: &str, wwid: &str) -> PathBuf {
         let device = format!("{above}/{address}");
         let folder = format!("sys/devices/{device}");
@@ -155,7 +155,7 @@ fn texts(usages: &[Usage]) -> Vec<String> {
 
 const TCM: &str = "pci0/tcm_loop_0/tcm_loop_adapter_0/host2/target2:0:1";
 
-// What a node is.
+// Node classification.
 
 #[test]
 fn a_scsi_disk_is_found_with_its_generic_node_and_its_identity() {
@@ -517,7 +517,7 @@ fn what_uses_a_disk_has_its_claim_on_a_partition_the_disk_or_the_map_over_it() {
     let node = |name: &str| tree.roots().node(name);
     assert_eq!(nodes("sdb"), [node("sdb1"), node("sdb")]);
     assert_eq!(nodes("sdc"), [node("sdc")], "the other path is another's");
-    // The map itself has claimed the paths then.
+    // With a map, the paths are claimed by the map itself.
     tree.mapped("dm-0", "253:0", "mpath-3600", "quorum", &["sdb", "sdc"]);
     assert_eq!(nodes("sdb"), [node("dm-0")]);
     assert_eq!(nodes("dm-0"), [node("dm-0")]);
@@ -601,7 +601,7 @@ fn a_disk_reached_past_the_kernel_is_found_by_any_of_its_names_and_its_users_are
     assert!(seen(other.names()).attached.is_empty());
 }
 
-/// A disk that the kernel has no part in.
+/// Returns a disk that is accessed from user space, bypassing the kernel.
 fn over_iscsi(identity: Identity) -> Disk {
     Disk {
         name: "iscsi://host/iqn.disk/0".to_owned(),
@@ -685,7 +685,7 @@ fn a_path_has_one_lock_name_by_all_its_nodes_and_a_map_has_those_of_its_paths() 
         identity::lock_names_of_scsi(&disk)
     };
     assert_eq!(names("sdb"), ["scsi 2:0:1:0"]);
-    // Neither path's target port is known: they are two all the same.
+    // The paths get distinct names even though their target ports are unknown.
     assert_eq!(names("sdc"), ["scsi 3:0:1:0"]);
 
     let paths: Vec<_> = ["sdb", "sdc"]

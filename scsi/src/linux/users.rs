@@ -1,15 +1,18 @@
-//! Who on this host uses a disk, by any of its block nodes: what the guards of dangerous verbs look at.
+//! Finds this host's uses of a disk through any of its block nodes, for the guards of dangerous
+//! commands.
 //!
 //! ```text
-//!  LUN ── sdb ── sdb1        mounted? swapped to? held?
+//!  LUN ── sdb ── sdb1        mounted? used for swap? held?
 //!   │      └──── dm-0 (map) ── dm-1 (LVM)   and so on upwards
 //!   └──── sdc (another path) …
 //! ```
 //!
-//! Invariants: every path to the LUN is looked at, found by its WWID, whichever one was named; what stands
-//! on a holder is looked at too; a multipath map over the LUN's own paths is a path, not a use.
+//! Invariants:
+//! * Every path to the LUN is found by WWID and checked, whichever one was named.
+//! * Holders are checked recursively.
+//! * A multipath map over the LUN's own paths counts as a path, not as a use.
 //!
-//! What other hosts do cannot be seen from here.
+//! Use by other hosts is not visible.
 
 use super::resolve::{self, Resolved, ScsiDisk};
 use super::sysfs::{self, Roots};
@@ -18,10 +21,11 @@ use crate::wire::vpd::DeviceIdentification;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-/// Holders upon holders: deeper stacks do not exist, and a loop in sysfs must not hang.
+/// Maximum depth of stacked holders. No real stack is deeper, and a cycle in sysfs must not hang
+/// the scan.
 const DEPTH_MAX: usize = 16;
 
-/// What is needed to find the uses of any disk. It takes a pass over all block devices, so a caller
+/// The data needed to find the uses of any disk. Reading it scans all block devices, so a caller
 /// with many disks reads it once.
 pub(super) struct Inventory<'a> {
     roots: &'a Roots,
@@ -44,13 +48,13 @@ impl<'a> Inventory<'a> {
         }
     }
 
-    /// Who uses the SCSI disk, by this path or any other.
+    /// Returns the uses of a SCSI disk through any path.
     pub(super) fn of_scsi(&self, disk: &ScsiDisk) -> Vec<Usage> {
         let nodes = self.nodes_like(&disk.device).chain(disk.block.clone());
         self.tables.usages(&nodes.collect(), self.roots)
     }
 
-    /// Who uses the disk below a multipath map, by the map or past it.
+    /// Returns the uses of a multipath disk, through the map or directly through its paths.
     pub(super) fn of_map(
         &self,
         map: &str,
@@ -69,14 +73,14 @@ impl<'a> Inventory<'a> {
         self.tables.usages(&nodes, self.roots)
     }
 
-    /// Who uses the NVMe namespace.
+    /// Returns the uses of an NVMe namespace.
     pub(super) fn of_nvme(&self, block: &str) -> Vec<Usage> {
         let mut nodes = BTreeSet::from([block.to_owned()]);
         nodes.extend(self.nodes_like(&self.roots.block(block)));
         self.tables.usages(&nodes, self.roots)
     }
 
-    /// The block nodes with the same WWID as the device in this sysfs folder.
+    /// Returns the block nodes with the same WWID as the device in this sysfs directory.
     fn nodes_like(&self, folder: &Path) -> impl Iterator<Item = String> {
         let wwid = sysfs::text(&folder.join("wwid"));
         let nodes = wwid.and_then(|wwid| self.nodes_by_wwid.get(&wwid));
@@ -84,8 +88,8 @@ impl<'a> Inventory<'a> {
     }
 }
 
-/// A disk that is reached past the kernel (`iscsi://`), with the nodes by which the kernel reaches it as well, and
-/// who uses those. Every name of the unit counts: which of them the kernel shows differs between kernels.
+/// Adds to a user-space disk (`iscsi://`) any kernel nodes for the same unit, and their uses.
+/// Matches on all of the unit's names, because kernels differ in which one they show.
 #[must_use]
 pub fn with_attached(mut disk: Disk, roots: &Roots) -> Disk {
     let nodes = nodes_with_names(&disk.identity, roots);
@@ -100,7 +104,7 @@ pub fn with_attached(mut disk: Disk, roots: &Roots) -> Disk {
     disk
 }
 
-/// The disk that this block device is a part of.
+/// Returns a partition's parent disk.
 pub(super) fn disk_of_partition(name: &str, roots: &Roots) -> Option<String> {
     let folder = std::fs::canonicalize(roots.block(name)).ok()?;
     folder
@@ -110,7 +114,8 @@ pub(super) fn disk_of_partition(name: &str, roots: &Roots) -> Option<String> {
         .flatten()
 }
 
-/// Who uses this block device, by any path to it. A part of a disk is in use, too, when the whole disk is.
+/// Returns the uses of a block device through any path. Uses of a whole disk also count for its
+/// partitions.
 pub(super) fn of_block(name: &str, disk: Option<&str>, roots: &Roots) -> Vec<Usage> {
     let wwid = |name: &str| {
         let folder = roots.block(name);
@@ -137,7 +142,8 @@ pub(super) fn of_block(name: &str, disk: Option<&str>, roots: &Roots) -> Vec<Usa
     let tables = Tables::read(roots);
     for disk in &disks {
         found.extend(tables.uses_of(disk, roots));
-        // Also a multipath map: behind it the partition is another device, and that one may be in use.
+        // A multipath map counts here, because it exposes the partition as another device that may
+        // be in use.
         for holder in sysfs::names(&roots.block(disk).join("holders")) {
             found.insert(Usage {
                 node: roots.node(disk),
@@ -151,8 +157,8 @@ pub(super) fn of_block(name: &str, disk: Option<&str>, roots: &Roots) -> Vec<Usa
     found.into_iter().collect()
 }
 
-/// Every block node by which this host can have written to the disk of this name: all its paths, their
-/// partitions, and the multipath maps over them. None for what is not a disk of this kernel.
+/// Returns every block node through which this host may have written to the disk: all paths, their
+/// partitions, and multipath maps over them. Empty if `name` is not a kernel disk.
 #[must_use]
 pub fn block_nodes(name: &str, roots: &Roots) -> Vec<String> {
     let (disks, wwid_folder) = match resolve::resolve(name, roots) {
@@ -202,8 +208,9 @@ pub fn block_nodes(name: &str, roots: &Roots) -> Vec<String> {
     nodes.iter().map(|node| roots.node(node)).collect()
 }
 
-/// The block nodes on which whatever uses the disk by this very name has its claim: the partitions and the disk, or those
-/// of the map over it. Other paths to the disk are not among them. None for what is not a disk of this kernel.
+/// Returns the block nodes that a user of this particular name would claim: the disk and its
+/// partitions, or the map over it and the map's partitions. Excludes other paths to the disk. Empty
+/// if `name` is not a kernel disk.
 #[must_use]
 pub fn claimable_nodes(name: &str, roots: &Roots) -> Vec<String> {
     let block = match resolve::resolve(name, roots) {
@@ -216,7 +223,7 @@ pub fn claimable_nodes(name: &str, roots: &Roots) -> Vec<String> {
 }
 
 pub(super) fn claimable_on(block: String, roots: &Roots) -> Vec<String> {
-    // A path is claimed by its map, and that is no use of the disk.
+    // A map claims its paths, but that does not count as using the disk.
     let maps = sysfs::names(&roots.block(&block).join("holders"));
     let tops = if maps.is_empty() { vec![block] } else { maps };
     tops.into_iter()
@@ -255,7 +262,7 @@ fn whole_disks(roots: &Roots) -> impl Iterator<Item = String> {
         .filter(|name| !roots.block(name).join("partition").exists())
 }
 
-/// SCSI has it at the device, NVMe at the block device.
+/// Reads the WWID, which SCSI exposes on the device and NVMe on the block device.
 fn wwid_of(name: &str, roots: &Roots) -> Option<String> {
     let folder = roots.block(name);
     sysfs::text(&folder.join("device/wwid")).or_else(|| sysfs::text(&folder.join("wwid")))
@@ -265,7 +272,7 @@ fn usages(disks: &BTreeSet<String>, roots: &Roots) -> Vec<Usage> {
     Tables::read(roots).usages(disks, roots)
 }
 
-/// Looks at one block device, its partitions, and what stands on them.
+/// Recursively collects the uses of a block device, its partitions and their holders.
 fn look(
     name: &str,
     disks: &BTreeSet<String>,
@@ -297,7 +304,7 @@ fn look(
     }
 }
 
-/// Does this device stand on the LUN's paths and on nothing else, as one multipath map?
+/// Returns whether `holder` is a multipath map over only the LUN's paths.
 fn is_map_over(holder: &str, disks: &BTreeSet<String>, roots: &Roots) -> bool {
     let folder = roots.block(holder);
     let slaves = sysfs::names(&folder.join("slaves"));
@@ -325,9 +332,9 @@ fn words_of_holder(holder: &str, roots: &Roots) -> String {
 
 /// The mount and swap tables.
 struct Tables {
-    /// Device number as `major:minor`, source, where, file system.
+    /// Each mount's `major:minor`, source, mount point and file system type.
     mounts: Vec<[String; 4]>,
-    /// The nodes that are swapped to.
+    /// The swap devices.
     swaps: Vec<String>,
 }
 
@@ -342,7 +349,7 @@ impl Tables {
     }
 
     fn read(roots: &Roots) -> Self {
-        // The host's own table shows what a container's does not, where it may be read.
+        // Also read PID 1's table if permitted, since a container's own table hides host mounts.
         let mounts = ["1/mountinfo", "self/mountinfo"]
             .iter()
             .filter_map(|table| sysfs::table(&roots.proc.join(table)))
@@ -390,7 +397,8 @@ impl Tables {
     }
 }
 
-/// One line of mountinfo (proc(5)): `36 35 98:0 /mnt1 /mnt2 rw,noatime master:1 - ext3 /dev/root rw`.
+/// One line of mountinfo (proc(5)): `36 35 98:0 /mnt1 /mnt2 rw,noatime master:1 - ext3 /dev/root
+/// rw`.
 fn mount(line: &str) -> Option<[String; 4]> {
     let (left, right) = line.split_once(" - ")?;
     let mut left = left.split(' ');
@@ -407,7 +415,7 @@ fn mount(line: &str) -> Option<[String; 4]> {
     ])
 }
 
-/// The kernel writes blanks and backslashes of a path as `\ooo`.
+/// Decodes the kernel's `\ooo` escapes for whitespace and backslashes in paths.
 fn unescaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;

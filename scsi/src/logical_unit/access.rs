@@ -1,8 +1,9 @@
-//! Who may do what under another's reservation: the access tables.
+//! The access tables: which commands a nexus may run under another nexus's reservation.
 //!
-//! Every command is in one class; two small tables say what each class meets. Admission is decided when a
-//! command is accepted (SPC-4 5.13.1: when its processing begins). One that was admitted and waits may still run
-//! after its nexus lost its rights: that is why PREEMPT AND ABORT exists.
+//! Each command belongs to one class, and two small tables give the outcome for each class.
+//! Admission is decided when a command is accepted (SPC-4 5.13.1: when its processing begins). A
+//! queued command may therefore still run after its nexus has lost access, which is why PREEMPT AND
+//! ABORT exists.
 
 use super::behaviour::Difference;
 use super::nexus::Nexus;
@@ -10,38 +11,38 @@ use super::persistent::{Persistent, Surroundings};
 use crate::reservation::ReservationType;
 use crate::wire::cdb::{Command, PrOutAction};
 
-/// What a command is to the tables (SPC-4 tables 65 and 66, SBC-3 and SPC-2, Reservations).
+/// A command's class in the access tables (SPC-4 tables 65 and 66; SBC-3 and SPC-2, Reservations).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Class {
-    /// INQUIRY: passes everywhere.
+    /// INQUIRY: always allowed.
     Inquiry,
-    /// REQUEST SENSE, REPORT LUNS: tells of the unit, not of the medium.
+    /// REQUEST SENSE, REPORT LUNS: report on the unit, not the medium.
     Tells,
-    /// READ CAPACITY: the same, but LIO takes it for a read.
+    /// READ CAPACITY: like `UnitInfo`, but LIO treats it as a read.
     TellsCapacity,
-    /// TEST UNIT READY: conflicts under SPC-2 only, and so finds out an SPC-2 holder.
+    /// TEST UNIT READY: conflicts only with an SPC-2 reservation, and so can detect one.
     Ready,
-    /// MODE SENSE: as a read for those who hold no rights.
+    /// MODE SENSE: treated as a read for nexuses without access rights.
     ModeSense,
-    /// REPORT SUPPORTED OPERATION CODES: the same.
+    /// REPORT SUPPORTED OPERATION CODES: treated like MODE SENSE.
     OperationCodes,
     /// READ.
     Reads,
     /// WRITE, COMPARE AND WRITE.
     Writes,
-    /// SYNCHRONIZE CACHE: as a write, but no data goes out.
+    /// SYNCHRONIZE CACHE: treated as a write, but transfers no data.
     Flushes,
     /// RESERVE and RELEASE of SPC-2: their own rules decide.
     Spc2,
     /// PERSISTENT RESERVE IN.
     PrIn,
-    /// PERSISTENT RESERVE OUT: REGISTER and its like, which strangers may do.
+    /// PERSISTENT RESERVE OUT: the REGISTER actions, which unregistered nexuses may use.
     PrOutRegisters,
-    /// PERSISTENT RESERVE OUT: what a registrant may do to another's reservation (CLEAR, PREEMPT, RELEASE).
+    /// PERSISTENT RESERVE OUT: the actions open to any registrant (CLEAR, PREEMPT, RELEASE).
     PrOutOfRegistrants,
     /// PERSISTENT RESERVE OUT: RESERVE and REGISTER AND MOVE.
     PrOutOfHolder,
-    /// Not there: 05/20/00, whoever asks.
+    /// An unsupported command, which fails with 05/20/00 for every nexus.
     Unknown,
 }
 
@@ -85,7 +86,7 @@ const fn class(command: &Command) -> Class {
     }
 }
 
-/// May this nexus do this, as far as reservations go?
+/// Returns whether the reservations allow `nexus` to run `command`.
 pub(super) fn is_admitted(
     command: &Command,
     nexus: &Nexus,
@@ -108,7 +109,7 @@ pub(super) fn is_admitted(
         Some(_) if persistent.is_holder(nexus) => true,
         Some(kind) if persistent.is_registered(nexus) => registrant_passes(class, kind, around),
         Some(kind) => {
-            // Without a list it transfers no data.
+            // PERSISTENT RESERVE OUT without a parameter list transfers no data, like a flush.
             let as_flush = class.is_persistent_out() && is_without_data(command);
             stranger_passes(class, kind, around)
                 || as_flush && stranger_passes(Class::Flushes, kind, around)
@@ -126,8 +127,8 @@ const fn is_without_data(command: &Command) -> bool {
     )
 }
 
-/// Under an SPC-2 reservation (SPC-2 5.5.1). Persistent reservation commands conflict for everybody,
-/// the holder too (SPC-2 5.5.1).
+/// Returns whether `class` is allowed under an SPC-2 reservation. Persistent reservation commands
+/// conflict even for the holder (SPC-2 5.5.1).
 fn passes_spc2(class: Class, is_holder: bool, around: &Surroundings<'_>) -> bool {
     match class {
         Class::Inquiry | Class::Unknown | Class::Spc2 => true,
@@ -144,9 +145,9 @@ fn passes_spc2(class: Class, is_holder: bool, around: &Surroundings<'_>) -> bool
     }
 }
 
-/// A registrant that does not hold.
+/// Returns whether `class` is allowed for a registrant that is not the holder.
 fn registrant_passes(class: Class, kind: ReservationType, around: &Surroundings<'_>) -> bool {
-    // The registrants only types give it the holder's access.
+    // The Registrants Only types give every registrant the holder's access.
     if kind.admits_registrants() {
         return true;
     }
@@ -173,7 +174,7 @@ fn registrant_passes(class: Class, kind: ReservationType, around: &Surroundings<
     }
 }
 
-/// A nexus that is not registered.
+/// Returns whether `class` is allowed for an unregistered nexus.
 fn stranger_passes(class: Class, kind: ReservationType, around: &Surroundings<'_>) -> bool {
     match class {
         Class::Inquiry
@@ -195,7 +196,7 @@ fn stranger_passes(class: Class, kind: ReservationType, around: &Surroundings<'_
     }
 }
 
-/// MODE SENSE of a nexus that has no rights.
+/// Returns whether MODE SENSE is allowed for a nexus without access rights.
 fn admits_mode_sense(kind: ReservationType, around: &Surroundings<'_>) -> bool {
     kind.admits_strange_reads() && !around.has(Difference::ModeSenseConflictsAsWrites)
 }

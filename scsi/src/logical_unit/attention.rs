@@ -1,19 +1,19 @@
-//! The Unit Attentions that wait for one nexus (SAM-5, Unit attention conditions).
+//! The unit attentions pending for one nexus (SAM-5, Unit attention conditions).
 //!
 //! ```text
-//!   establish ──► [29/03] [2A/03] [2A/05]  ──► the next command of the nexus (or REQUEST SENSE) takes the first
+//!   establish ──► [29/03] [2A/03] [2A/05] ──► next command or REQUEST SENSE takes the first
 //! ```
 //!
 //! Invariants:
-//! * a queue holds at most [`ATTENTIONS_MAX`], and (but under `tgt`) each code at most once;
-//! * the 29h family comes before everything else, and lower qualifiers come first (SAM-5, the precedence
-//!   of unit attention conditions).
+//! * A queue holds at most [`ATTENTIONS_MAX`] entries, without duplicates except under `tgt`.
+//! * The 29h family comes first, and lower qualifiers precede higher ones (SAM-5, the precedence of
+//!   unit attention conditions).
 
 use super::behaviour::{Behaviour, Difference};
 use crate::reservation::Attention;
 
-/// How many attentions one nexus can have waiting. A reader that drains this many has drained all;
-/// the codes that this unit raises are fewer, so nothing is lost but `tgt`'s repeats.
+/// Maximum number of pending attentions per nexus, so reading this many drains the queue. The unit
+/// raises fewer distinct codes, so only `tgt`'s duplicates are lost.
 pub const ATTENTIONS_MAX: usize = 8;
 
 /// POWER ON OCCURRED.
@@ -34,22 +34,22 @@ pub(super) const RESERVATIONS_RELEASED: Attention = Attention::new(0x2a, 0x04);
 pub(super) const REGISTRATIONS_PREEMPTED: Attention = Attention::new(0x2a, 0x05);
 /// COMMANDS CLEARED BY ANOTHER INITIATOR.
 pub(super) const COMMANDS_CLEARED: Attention = Attention::new(0x2f, 0x00);
-/// INQUIRY DATA HAS CHANGED: what `hostile` raises in place of the right one.
+/// INQUIRY DATA HAS CHANGED, which `hostile` raises instead of the correct attention.
 pub(super) const UNRELATED: Attention = Attention::new(0x3f, 0x03);
 
-/// In which order attentions leave.
+/// The order in which attentions are reported.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Queueing {
     /// By SAM's precedence, each code once.
     Precedence,
-    /// Resets first, all others as they came, each code once.
+    /// Resets first, then the others in arrival order, each code once.
     ResetsThenArrival,
-    /// As they came, repeats too.
+    /// In arrival order, including duplicates.
     Arrival,
 }
 
 impl Queueing {
-    /// The order of this behaviour.
+    /// Returns the order that `behaviour` uses.
     pub(super) fn of(behaviour: Behaviour) -> Self {
         if behaviour.has(Difference::AttentionsInOrderOfArrival) {
             Self::Arrival
@@ -61,16 +61,16 @@ impl Queueing {
     }
 }
 
-/// The attentions that wait for one nexus.
+/// The attentions pending for one nexus.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Attentions {
     waiting: Vec<Attention>,
-    /// Established, but not to be seen by the next command (behaviour `hostile`).
+    /// Attentions that are established but hidden from the next command (behaviour `hostile`).
     late: Vec<Attention>,
 }
 
 impl Attentions {
-    /// Of these: what a state image brought back, put in order where it was not.
+    /// Rebuilds the queue from a state image, reordering it if necessary.
     pub(super) fn restored(waiting: &[Attention], late: &[Attention], order: Queueing) -> Self {
         let mut attentions = Self::default();
         for attention in waiting {
@@ -82,7 +82,7 @@ impl Attentions {
         attentions
     }
 
-    /// Establishes one. When the queue is full the last of its order is given up.
+    /// Establishes an attention. If the queue overflows, its last entry is dropped.
     pub(super) fn establish(&mut self, attention: Attention, order: Queueing) {
         match order {
             Queueing::Arrival => self.waiting.push(attention),
@@ -107,48 +107,47 @@ impl Attentions {
         self.waiting.truncate(ATTENTIONS_MAX);
     }
 
-    /// Establishes one that the next command does not see yet.
+    /// Establishes an attention that is hidden from the next command.
     pub(super) fn establish_late(&mut self, attention: Attention) {
         if self.late.len() < ATTENTIONS_MAX && !self.late.contains(&attention) {
             self.late.push(attention);
         }
     }
 
-    /// A command has gone by: what was late is due.
+    /// Makes the late attentions visible, once a command has passed.
     pub(super) fn late_are_due(&mut self, order: Queueing) {
         for attention in std::mem::take(&mut self.late) {
             self.establish(attention, order);
         }
     }
 
-    /// The first, which goes.
+    /// Removes and returns the first attention.
     pub(super) fn take_first(&mut self) -> Option<Attention> {
         (!self.waiting.is_empty()).then(|| self.waiting.remove(0))
     }
 
-    /// All go.
     pub(super) fn clear(&mut self) {
         self.waiting.clear();
         self.late.clear();
     }
 
-    /// Does none wait?
+    /// Returns whether no attention is pending or late.
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty() && self.late.is_empty()
     }
 
-    /// Those that wait, first first.
+    /// Returns the pending attentions in reporting order.
     pub(super) fn waiting(&self) -> &[Attention] {
         &self.waiting
     }
 
-    /// Those that are late.
+    /// Returns the attentions that are still hidden.
     pub(super) fn late(&self) -> &[Attention] {
         &self.late
     }
 }
 
-/// Lower leaves first: resets, then reservations, then the rest; within a family by qualifier.
+/// Returns the sort key: resets first, then reservations, then the rest, each by qualifier.
 const fn rank(attention: Attention) -> (u8, u8, u8) {
     let family = match attention.asc {
         0x29 => 0,

@@ -1,16 +1,16 @@
-//! How real units differ from the standards, as one table of named differences.
+//! A table of the named ways in which real units deviate from the standards.
 //!
-//! The rules of this module read as the standards do and ask [`Behaviour::has`] where some unit is
-//! known to do otherwise. Each difference has a name, the behaviours that show it, why it matters, and
-//! where it was read or measured; nothing differs without a row here.
+//! The unit's rules follow the standards, and call [`Behaviour::has`] wherever a real unit is known
+//! to deviate. Every deviation has a row here, with its name, the behaviours that exhibit it, why
+//! it matters, and its source.
 //!
-//! Sources: "LIO" is `target_core_pr.c`, `target_core_ua.c`, `target_core_spc.c` and `target_core_sbc.c` of
-//! Linux, read, and measured in a guest of Linux 6.1 where it says so; "tgt" is `spc.c` and `target.c` of tgt,
-//! read, and tgt 1.0.85 run.
+//! Sources: "LIO" refers to Linux's `target_core_pr.c`, `target_core_ua.c`, `target_core_spc.c` and
+//! `target_core_sbc.c` and, where stated, to measurements in a Linux 6.1 guest. "tgt" refers to
+//! tgt's `spc.c` and `target.c`, and to runs of tgt 1.0.85.
 
 use std::fmt;
 
-/// Whose behaviour the unit has.
+/// The implementation that the unit emulates.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub enum Behaviour {
     /// SPC-2, SPC-4, SBC-3 and SAM-5 as they are written.
@@ -20,12 +20,12 @@ pub enum Behaviour {
     Lio,
     /// The user-space target of the Linux SCSI target framework.
     Tgt,
-    /// Wrong in every way that was ever seen: what a machine above must survive without losing data.
+    /// Every misbehaviour ever observed. The layers above must survive it without losing data.
     Hostile,
 }
 
 impl Behaviour {
-    /// All of them.
+    /// All behaviours.
     pub const ALL: [Self; 4] = [Self::Standard, Self::Lio, Self::Tgt, Self::Hostile];
 
     /// The name that users type.
@@ -45,7 +45,7 @@ impl Behaviour {
         Self::ALL.into_iter().find(|known| known.name() == name)
     }
 
-    /// Does it differ from the standards in this?
+    /// Returns whether this behaviour exhibits `difference`.
     #[must_use]
     pub fn has(self, difference: Difference) -> bool {
         difference.row().behaviours.contains(&self)
@@ -63,20 +63,21 @@ impl fmt::Display for Behaviour {
 pub struct Row {
     /// The difference.
     pub difference: Difference,
-    /// Its name, for reports.
+    /// The name used in reports.
     pub name: &'static str,
-    /// Who shows it.
+    /// The behaviours that exhibit the difference.
     pub behaviours: &'static [Behaviour],
     /// What differs, and what the standard says.
     pub reason: &'static str,
-    /// Where it is known from.
+    /// The source code or measurement that shows the difference.
     pub source: &'static str,
 }
 
-/// Declares the differences and their table in one place, so that neither can miss a row of the other.
+/// Declares the enum and its table together, so that they stay in sync.
 macro_rules! differences {
     ($($(#[$doc:meta])* $variant:ident $name:literal [$($who:ident),+] $reason:literal $source:literal;)+) => {
-        /// A way in which some unit differs from the standards. Its row says which, why and whence.
+        /// A deviation from the standards. Its row gives the affected units, the details and the
+        /// source.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
         pub enum Difference {
             $(#[doc = $reason] $variant,)+
@@ -96,7 +97,7 @@ macro_rules! differences {
 }
 
 impl Difference {
-    /// Its row.
+    /// Returns this difference's row in the table.
     #[must_use]
     pub const fn row(self) -> &'static Row {
         &DIFFERENCES[self as usize]
@@ -104,7 +105,7 @@ impl Difference {
 }
 
 differences! {
-    // What a nexus meets before its command is looked at.
+    // Checks that precede a command's execution.
     EveryAttentionBeforeConflict "every-attention-before-conflict" [Lio, Tgt]
         "Any attention is reported before RESERVATION CONFLICT. SAM-5, Status precedence, puts only those of the 29h family first."
         "LIO: the attention check runs before the reservation check, measured; tgt: scsi_cmd_perform";
@@ -235,7 +236,7 @@ differences! {
         "REGISTER AND MOVE finds its destination by the service action key, which must be registered; from a registrant that holds nothing it is GOOD and does nothing. SPC-4 5.13.8 registers the destination, and conflicts."
         "tgt: spc_pr_register_and_move";
 
-    // PERSISTENT RESERVE OUT: what happens.
+    // PERSISTENT RESERVE OUT: effects.
     FirstHolderFallsToPreempt "first-holder-falls-to-preempt" [Lio]
         "Under an all registrants type, PREEMPT of the key whose nexus reserved takes the reservation over with the type given. SPC-4 5.13.11.2.5 removes the registrations and leaves the reservation."
         "LIO: the key is compared with that of the recorded holder";
@@ -299,7 +300,7 @@ differences! {
         "REPORT CAPABILITIES says CRH=0."
         "tgt: spc_pr_report_capabilities";
 
-    // The rest.
+    // Miscellaneous.
     AbortedEndWithStatus "aborted-end-with-status" [Lio]
         "Commands aborted from another nexus end with TASK ABORTED. With TAS=0 (SPC-4 7.5.8) they end without status, and 2F/00 waits."
         "LIO: emulate_tas is 1";

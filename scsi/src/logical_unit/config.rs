@@ -1,37 +1,37 @@
-//! What a unit is made as.
+//! The configuration of a logical unit.
 
 use super::behaviour::Behaviour;
 
-/// What a unit is made as. It never changes afterwards.
+/// A unit's configuration, fixed at creation.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Config {
-    /// Whose rules it follows.
+    /// The implementation to emulate.
     pub behaviour: Behaviour,
-    /// What `hostile` draws its whims from: the same seed and commands, the same whims.
+    /// The seed for `hostile`'s random faults. The same seed and commands produce the same faults.
     pub seed: u64,
-    /// Logical blocks; at least one.
+    /// Number of logical blocks; at least one.
     pub blocks: u64,
-    /// Target ports, numbered from 1.
+    /// Number of target ports, which are numbered from 1.
     pub target_ports: u16,
-    /// PRODUCT SERIAL NUMBER (VPD 80h), at most 36 characters of ASCII; the WWN is made of it.
+    /// PRODUCT SERIAL NUMBER (VPD 80h), at most 36 ASCII characters. The WWN is derived from it.
     pub serial: String,
 }
 
-/// The size of a logical block. One size, for every initiator and file system knows it.
+/// The logical block size. Fixed, because every initiator and file system supports this size.
 pub const BLOCK_BYTES: u32 = 512;
 
-/// The longest serial number: what LIO has room for.
+/// Maximum length of a serial number, as in LIO.
 pub const SERIAL_MAX: usize = 36;
 
-/// The most blocks that one READ or WRITE may move, and VPD B0h says so: 4 MiB. It bounds what one
-/// command can make the unit allocate.
+/// Maximum number of blocks per READ or WRITE (4 MiB), as reported in VPD B0h. Limits the memory
+/// that one command can allocate.
 pub const TRANSFER_BLOCKS_MAX: u32 = 8192;
 
-/// The most blocks that COMPARE AND WRITE compares. One, as most arrays have it.
+/// Maximum number of blocks for COMPARE AND WRITE, as on most arrays.
 pub const COMPARE_BLOCKS_MAX: u8 = 1;
 
 impl Default for Config {
-    /// 64 MiB that follow the standards, behind one target port.
+    /// Returns a standard-conforming 64 MiB unit with one target port.
     fn default() -> Self {
         Self {
             behaviour: Behaviour::Standard,
@@ -44,10 +44,11 @@ impl Default for Config {
 }
 
 impl Config {
-    /// The NAA identifier (VPD 83h; locally assigned, SPC-4 7.8.6.6.3): 3h, then 60 bits of the serial number.
+    /// The NAA identifier (VPD 83h; locally assigned, SPC-4 7.8.6.6.3): 3h, then 60 bits of the
+    /// serial number.
     #[must_use]
     pub fn naa(&self) -> u64 {
-        // FNV-1a: stable for ever, for hosts remember disks by it.
+        // FNV-1a. The hash must never change, because hosts identify disks by it.
         let hash = self
             .serial
             .bytes()

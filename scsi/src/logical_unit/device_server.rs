@@ -1,13 +1,13 @@
-//! From a CDB to a rule and from its verdict to an answer.
+//! Admits a CDB, dispatches it to its rule, and builds the response.
 //!
-//! A command passes, in this order (SAM-5, Status precedence):
-//! 1. an attention of the 29h family is reported in its place;
-//! 2. RESERVATION CONFLICT;
-//! 3. any other attention is reported in its place;
-//! 4. what is wrong with its CDB;
-//! 5. it is performed.
+//! The steps are, in order (SAM-5, Status precedence):
+//! 1. Report a pending attention of the 29h family instead of running the command.
+//! 2. Check for RESERVATION CONFLICT.
+//! 3. Report any other pending attention.
+//! 4. Validate the CDB.
+//! 5. Execute the command.
 //!
-//! INQUIRY, REPORT LUNS and REQUEST SENSE pass the attentions.
+//! INQUIRY, REPORT LUNS and REQUEST SENSE bypass the attention checks.
 
 use super::answers::{capacity, inquiry, luns, mode, opcodes, persistent_in};
 use super::attention::POWER_ON;
@@ -22,7 +22,7 @@ use crate::wire::cdb::{Cdb, Command};
 use crate::wire::sense::Sense;
 
 impl LogicalUnit {
-    /// Steps 1 to 4.
+    /// Decides whether a command is admitted (steps 1 to 4).
     pub(super) fn admit(&mut self, nexus: &Nexus, cdb: &Cdb) -> Result<(), Refused> {
         self.attach(nexus)?;
         let understood = self.understand(cdb);
@@ -67,7 +67,7 @@ impl LogicalUnit {
         understood.map(|_| ())
     }
 
-    /// Step 5.
+    /// Executes an admitted command (step 5).
     pub(super) fn perform(
         &mut self,
         nexus: &Nexus,
@@ -76,8 +76,8 @@ impl LogicalUnit {
         media: &mut dyn Media,
     ) -> Outcome {
         let done = self.understand(cdb).and_then(|command| {
-            // What changes or reads reservations is decided again, for they may have changed while it
-            // waited; what touches the medium was admitted for good.
+            // Check again, since reservations may have changed while the command was queued. Only
+            // for medium access is admission final.
             if !touches_medium(&command) {
                 self.refuse_conflict(nexus, &command)?;
             }
@@ -191,7 +191,7 @@ impl LogicalUnit {
         }
     }
 
-    /// The command that a CDB says, if the unit has it and it lies on the medium.
+    /// Parses a CDB, and checks that the command is supported and its range is on the medium.
     fn understand(&self, cdb: &Cdb) -> Result<Command, Refused> {
         let command = match Command::parse(cdb.as_bytes()) {
             Ok(command) => command,
@@ -236,7 +236,8 @@ impl LogicalUnit {
             | Command::ModeSense10 { .. }
             | Command::Unknown { .. } => return Ok(command),
         };
-        // SBC-3, LOGICAL BLOCK ADDRESS: the address of a transfer of no blocks must lie on the medium too.
+        // SBC-3, LOGICAL BLOCK ADDRESS: the address must be in range even for a zero-length
+        // transfer.
         let on_medium = first < self.config.blocks
             && first
                 .checked_add(blocks)
@@ -248,7 +249,8 @@ impl LogicalUnit {
         }
     }
 
-    /// Does a reservation keep off a PERSISTENT RESERVE IN or OUT whose service action there is not?
+    /// Returns whether a PERSISTENT RESERVE IN or OUT with an unknown service action conflicts with
+    /// a reservation.
     fn shuts_out_unknown_actions(&self, nexus: &Nexus, cdb: &Cdb) -> bool {
         let changes = cdb.as_bytes().first() == Some(&PERSISTENT_RESERVE_OUT);
         let held = self.persistent.held.is_some() && !self.persistent.is_holder(nexus);
@@ -269,7 +271,7 @@ impl LogicalUnit {
         }
     }
 
-    /// The first attention leaves as CHECK CONDITION.
+    /// Consumes the first attention and returns it as CHECK CONDITION.
     fn report_attention(&mut self, nexus: &Nexus) -> Refused {
         let clears = self.has(Difference::AttentionClearsAll);
         let attentions = self.nexuses.get_mut(nexus);
@@ -292,7 +294,7 @@ impl LogicalUnit {
         }
     }
 
-    /// REQUEST SENSE (SPC-4 6.39): the first attention, as data, and it is gone.
+    /// REQUEST SENSE (SPC-4 6.39): consumes the first attention and returns it as data.
     fn request_sense(&mut self, nexus: &Nexus, descriptor: bool, allocation_length: u8) -> Vec<u8> {
         let clears = self.has(Difference::RequestSenseClearsAll);
         let reported = match self.nexuses.get_mut(nexus) {
@@ -326,7 +328,7 @@ fn is_persistent(cdb: &Cdb) -> bool {
     )
 }
 
-/// Reads and writes the blocks behind the unit.
+/// Returns whether the command accesses the unit's blocks.
 const fn touches_medium(command: &Command) -> bool {
     matches!(
         command,
@@ -337,7 +339,7 @@ const fn touches_medium(command: &Command) -> bool {
     )
 }
 
-/// RESERVE or RELEASE with options that a unit may ignore.
+/// Parses RESERVE or RELEASE while ignoring its options, as some units do.
 fn plain_reserve(cdb: &Cdb) -> Option<Command> {
     match cdb.as_bytes() {
         [0x16, ..] => Some(Command::Reserve6),
@@ -348,7 +350,7 @@ fn plain_reserve(cdb: &Cdb) -> Option<Command> {
     }
 }
 
-/// What fits the allocation length (SPC-4 4.2.5.6).
+/// Truncates `data` to the allocation length (SPC-4 4.2.5.6).
 fn cut(mut data: Vec<u8>, allocation_length: u32) -> Result<Vec<u8>, Refused> {
     data.truncate(usize::try_from(allocation_length).unwrap_or(usize::MAX));
     Ok(data)

@@ -1,14 +1,15 @@
-//! The state of a unit as bytes, and back: for a unit that outlives a process.
+//! Serialises a unit's state, so that the unit can outlive a process.
 //!
 //! ```text
-//!   version(1)  config  flags  whims(8)  generation(4)
-//!   n(2) registrants   [held]   [SPC-2 holder]   n(2) nexuses with attentions   n(2) tasks   next(8)  n(2) aborted
+//!   version(1)  config  flags  random state(8)  generation(4)
+//!   n(2) registrants   [held]   [SPC-2 holder]   n(2) nexuses with attentions
+//!   n(2) tasks   next(8)  n(2) aborted
 //! ```
-//! Numbers are big-endian; bytes and text stand behind their length (4); an initiator port stands as its
-//! TransportID (SPC-4 7.6.4).
+//! Numbers are big-endian. Bytes and text have a four-byte length prefix. An initiator port is
+//! encoded as its TransportID (SPC-4 7.6.4).
 //!
-//! Invariants: what is emitted parses to an equal unit; a parser never panics, allocates no more than a
-//! small multiple of what it was given, and takes no state that breaks the invariants of a unit.
+//! Invariants: an image parses back to an equal unit. The parser never panics, allocates at most a
+//! small multiple of its input, and rejects any state that violates a unit's invariants.
 
 use super::attention::{Attentions, Queueing};
 use super::behaviour::{Behaviour, Difference};
@@ -26,41 +27,41 @@ use std::collections::BTreeMap;
 /// The format that this program writes, and the only one that it reads.
 const VERSION: u8 = 1;
 
-/// Where an orphan flag stands: the nexus has an earlier registration, too.
+/// Value of the orphan flag byte which means that the nexus also has an earlier registration.
 const AGAIN: u8 = 2;
 
 /// The longest image of a unit without tasks: every registration and nexus with the longest name.
 pub const IMAGE_BYTES_MAX: usize = 256 * 1024;
 
-/// Why bytes are not a unit.
+/// Why an image cannot be parsed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum ImageError {
-    /// They end too early.
+    /// The image is truncated.
     #[error("the state ends at byte {at}, within {what}")]
     Short {
-        /// Where.
+        /// The byte offset.
         at: usize,
-        /// Within what.
+        /// The field that was being read.
         what: &'static str,
     },
-    /// A newer program wrote them.
+    /// A newer program wrote the image.
     #[error("the state has format {found}; this program knows format {VERSION}")]
     Version {
-        /// Its format.
+        /// The image's format version.
         found: u8,
     },
-    /// They say what cannot be.
+    /// A field has an invalid value.
     #[error("the state says what cannot be: {what}, at byte {at}")]
     Field {
-        /// Where.
+        /// The byte offset.
         at: usize,
-        /// What.
+        /// A description of the invalid value.
         what: &'static str,
     },
 }
 
 impl LogicalUnit {
-    /// The whole state.
+    /// Serialises the whole state.
     #[must_use]
     pub fn to_image(&self) -> Vec<u8> {
         let mut to = Writer(vec![VERSION]);
@@ -100,7 +101,7 @@ impl LogicalUnit {
         to.0
     }
 
-    /// The unit that these bytes are the state of.
+    /// Restores a unit from its image.
     ///
     /// # Errors
     /// [`ImageError`].
@@ -172,7 +173,7 @@ impl Writer {
         self.0.extend(value.to_be_bytes());
     }
 
-    /// Every list is bounded far below 2^16.
+    /// Writes a list length. All lists are limited to far fewer than 2^16 entries.
     fn count(&mut self, count: usize) {
         self.u16(u16::try_from(count).expect("lists of a unit are bounded"));
     }
@@ -388,7 +389,7 @@ impl<'a> Reader<'a> {
             });
         }
         tasks.next = self.u64("the next tag")?;
-        // Tags ascend; a unit that started with 0 does not come half way to the last one.
+        // Tags ascend from 0, and never realistically reach half of their range.
         let ascend = tasks.waiting.is_sorted_by(|one, other| one.tag < other.tag);
         let last = tasks.waiting.last().map(|task| task.tag);
         if !ascend || last >= Some(Tag(tasks.next)) || tasks.next > u64::MAX / 2 {
@@ -420,7 +421,7 @@ mod tests {
         }
     }
 
-    /// What is said of the image of a unit that was bent like this.
+    /// Corrupts a unit, and returns the error from parsing its image.
     fn refusal(bend: impl FnOnce(&mut LogicalUnit)) -> String {
         let mut unit = LogicalUnit::new(Config::default());
         bend(&mut unit);

@@ -1,40 +1,40 @@
-//! The blocks behind the unit: a seam, and the implementation in memory.
+//! The unit's block storage: a trait, and an in-memory implementation.
 
 use super::config::BLOCK_BYTES;
 use std::collections::BTreeMap;
 
-/// The medium could not do it.
+/// An I/O failure of the medium.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 #[error("the medium failed")]
 pub struct MediaError;
 
-/// Blocks. The unit has checked the range: callers never go beyond the blocks of its
-/// [`super::Config`], and buffers are whole blocks.
+/// Block storage. The unit validates ranges, so callers stay within the size in [`super::Config`]
+/// and pass whole blocks.
 pub trait Media {
-    /// Reads from this block on.
+    /// Reads blocks starting at `lba`.
     ///
     /// # Errors
-    /// When the medium cannot.
+    /// Fails on a medium error.
     fn read(&mut self, lba: u64, into: &mut [u8]) -> Result<(), MediaError>;
 
-    /// Writes from this block on; with `through` (FUA) it is on the medium when this returns.
+    /// Writes blocks starting at `lba`. With `through` (FUA), the data is durable on return.
     ///
     /// # Errors
-    /// When the medium cannot; then any part of it may have been written.
+    /// Fails on a medium error. Any part of the data may have been written.
     fn write(&mut self, lba: u64, data: &[u8], through: bool) -> Result<(), MediaError>;
 
-    /// Brings everything that was written onto the medium.
+    /// Flushes all writes to the medium.
     ///
     /// # Errors
-    /// When the medium cannot.
+    /// Fails on a medium error.
     fn sync(&mut self) -> Result<(), MediaError>;
 }
 
 /// One block of memory.
 type Block = Box<[u8; BLOCK_BYTES as usize]>;
 
-/// A medium in memory with a write cache: what was written and not synchronised is lost with the power.
-/// Blocks that were never written read as zeros and take no room.
+/// An in-memory medium with a write cache, which loses unsynced writes on power loss. Unwritten
+/// blocks read as zeros and use no memory.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct MemoryMedia {
     durable: BTreeMap<u64, Block>,
@@ -42,13 +42,13 @@ pub struct MemoryMedia {
 }
 
 impl MemoryMedia {
-    /// An empty one.
+    /// Creates an empty medium.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The power fails: the cache is lost.
+    /// Simulates a power loss, discarding the cache.
     pub fn power_loss(&mut self) {
         self.cached.clear();
     }

@@ -1,4 +1,5 @@
-//! READ, WRITE, COMPARE AND WRITE and SYNCHRONIZE CACHE (SBC-3 5.11, 5.33, 5.2, 5.26) on the blocks behind.
+//! The block commands: READ, WRITE, COMPARE AND WRITE and SYNCHRONIZE CACHE (SBC-3 5.11, 5.33, 5.2,
+//! 5.26).
 
 use super::config::{BLOCK_BYTES, COMPARE_BLOCKS_MAX, TRANSFER_BLOCKS_MAX};
 use super::media::Media;
@@ -14,7 +15,7 @@ pub(super) const fn check_transfer(range: BlockRange) -> Result<(), Refused> {
     }
 }
 
-/// SBC-3 5.2: no more as MAXIMUM COMPARE AND WRITE LENGTH.
+/// Enforces MAXIMUM COMPARE AND WRITE LENGTH (SBC-3 5.2).
 pub(super) const fn check_compare(blocks: u8) -> Result<(), Refused> {
     if blocks > COMPARE_BLOCKS_MAX {
         Err(Refused::CDB_FIELD)
@@ -43,7 +44,7 @@ pub(super) fn write(
     access: Access,
     data_out: &[u8],
 ) -> Result<(), Refused> {
-    // Too few bytes are a host that says one thing and sends another: nothing is written.
+    // Write nothing if the host sent less data than the CDB specifies.
     let data = data_out
         .get(..bytes(range.blocks()))
         .ok_or(Refused::CDB_FIELD)?;
@@ -74,7 +75,7 @@ pub(super) fn compare_and_write(
         .map_err(|_| Refused::MEDIUM_WRITE)
 }
 
-/// The whole medium, whatever the range: more than asked for is allowed (SBC-3 5.26).
+/// Syncs the whole medium regardless of the requested range, as SBC-3 5.26 allows.
 pub(super) fn synchronize(media: &mut dyn Media) -> Result<(), Refused> {
     media.sync().map_err(|_| Refused::MEDIUM_WRITE)
 }

@@ -1,5 +1,5 @@
-//! A logical unit in memory: the reservation rules of SPC-2 and SPC-4 for many nexuses, with a medium behind.
-//! Pure: equal units that are given equal commands stay equal.
+//! An in-memory logical unit that implements the SPC-2 and SPC-4 reservation rules for many
+//! nexuses, on top of a medium. It is pure: equal units stay equal when given the same commands.
 //!
 //! ```text
 //!   accept(nexus, cdb, data) ──► refused: attention, conflict, bad CDB   ──► Outcome
@@ -9,28 +9,29 @@
 //!   execute = accept and run
 //! ```
 //!
-//! | file | what it decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `access` | who may do what under another's reservation |
-//! | `spc2` | RESERVE, RELEASE, and their exclusion with persistent reservations |
+//! | `access` | which commands are allowed under another nexus's reservation |
+//! | `spc2` | RESERVE, RELEASE, and their mutual exclusion with persistent reservations |
 //! | `persistent/` | PERSISTENT RESERVE OUT, one file for each action |
-//! | `attention` | what waits for a nexus, in which order |
-//! | `reset`, `power` | what resets, nexus loss and power loss take and leave |
-//! | `tasks` | commands that wait, and their abortion |
-//! | `device_server`, `persistent_out`, `medium`, `answers/` | from CDB to rule to answer |
-//! | `behaviour` | how real units differ, by name |
-//! | `image` | the state as bytes |
+//! | `attention` | pending unit attentions and their order |
+//! | `reset`, `power` | the effects of resets, nexus loss and power loss |
+//! | `tasks` | queuing and aborting commands |
+//! | `device_server`, `persistent_out`, `block_commands`, `answers/` | dispatch and responses |
+//! | `behaviour` | named deviations of real units |
+//! | `image` | serialisation of the state |
 //! | `media`, `shared` | blocks in memory; many [`crate::device::Device`]s on one unit |
 //!
 //! Invariants:
-//! * an SPC-2 reservation and a registration never exist together (but under `tgt`, which allows it);
-//! * everything that grows is bounded: registrations, nexuses, attentions, tasks, transfers;
-//! * admission is decided when a command is accepted. What touches the medium and was admitted runs even if
-//!   its nexus lost its rights meanwhile, unless it was aborted: so it is on real units, and it is why a barrier
-//!   is needed. What changes reservations is decided again when it runs;
-//! * nothing of another's choosing makes it panic or allocate beyond a bound.
+//! * An SPC-2 reservation and a registration never coexist, except under `tgt`.
+//! * Registrations, nexuses, attentions, tasks and transfers are all bounded.
+//! * Admission is decided when a command is accepted. Unless aborted, an admitted medium access
+//!   runs even if its nexus has since lost access. Real units do the same, which is why a barrier
+//!   is needed. Commands that change reservations are checked again when they run.
+//! * No input causes a panic or an unbounded allocation.
 //!
-//! It never reads a clock, a file or anything random: `hostile` draws from [`Config::seed`].
+//! The unit reads no clock, file or random source. `hostile` derives its faults from
+//! [`Config::seed`].
 
 mod access;
 mod answers;
@@ -74,8 +75,9 @@ use std::collections::BTreeMap;
 use tasks::{Task, TaskSet};
 use whims::Whims;
 
-/// How many nexuses the unit remembers. When one more comes, one that is not registered and holds nothing is
-/// forgotten, if possible one for which nothing waits; if there is none the newcomer meets BUSY.
+/// Maximum number of nexuses that the unit tracks. At the limit, a new nexus evicts one without a
+/// registration or reservation, preferably one without pending attentions. If there is none, the
+/// new nexus gets BUSY.
 pub const NEXUSES_MAX: usize = 256;
 
 /// How a command ended.
@@ -83,9 +85,9 @@ pub const NEXUSES_MAX: usize = 256;
 pub struct Outcome {
     /// The SAM status.
     pub status: Status,
-    /// With CHECK CONDITION.
+    /// The sense data, present with CHECK CONDITION.
     pub sense: Option<Sense>,
-    /// What the unit sends, no longer than the allocation or transfer length allows.
+    /// The returned data, limited by the allocation or transfer length.
     pub data_in: Vec<u8>,
 }
 
@@ -121,12 +123,12 @@ impl From<Refused> for Outcome {
     }
 }
 
-/// What became of a command that was handed in.
+/// The result of submitting a command.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Accepted {
-    /// It waits to be run.
+    /// The command is queued.
     Waits(Tag),
-    /// It ended at once: refused.
+    /// The command was refused immediately.
     Ended(Outcome),
 }
 
@@ -134,19 +136,20 @@ pub enum Accepted {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct LogicalUnit {
     config: Config,
-    /// Every nexus that was seen, and what waits for it.
+    /// Every known nexus, with its pending attentions.
     nexuses: BTreeMap<Nexus, Attentions>,
     /// The holder of an SPC-2 reservation.
     spc2: Option<Nexus>,
     persistent: Persistent,
     tasks: TaskSet,
     whims: Whims,
-    /// A nexus that comes for the first time has a power-on attention waiting.
+    /// Whether a new nexus starts with a pending power-on attention.
     power_cycled: bool,
 }
 
 impl LogicalUnit {
-    /// A unit on which nothing is reserved. No attention waits: whoever made it has seen it come up.
+    /// Creates an unreserved unit. No power-on attention is pending, since the caller knows that
+    /// the unit is new.
     #[must_use]
     pub fn new(config: Config) -> Self {
         Self {
@@ -160,7 +163,7 @@ impl LogicalUnit {
         }
     }
 
-    /// What it was made as.
+    /// Returns the unit's configuration.
     #[must_use]
     pub const fn config(&self) -> &Config {
         &self.config
@@ -180,7 +183,7 @@ impl LogicalUnit {
         }
     }
 
-    /// Accepts a command: decides whether it is admitted, and if so lets it wait.
+    /// Queues a command if it is admitted.
     pub fn accept(&mut self, nexus: &Nexus, cdb: &Cdb, data_out: &[u8]) -> Accepted {
         if let Err(refused) = self.admit(nexus, cdb) {
             return Accepted::Ended(refused.into());
@@ -191,13 +194,14 @@ impl LogicalUnit {
         }
     }
 
-    /// Gives a command that waits its data: on a network they come after the command, and by then it may
-    /// have been aborted. Says whether it still waits.
+    /// Supplies a queued command's data, which on a network arrives after the command. Returns
+    /// `false` if the command is no longer queued, for example after an abort.
     pub fn supply(&mut self, tag: Tag, data_out: Vec<u8>) -> bool {
         self.tasks.supply(tag, data_out)
     }
 
-    /// Runs a command that waits. `None`: it was aborted without a status, or ended before.
+    /// Runs a queued command. Returns `None` if it was aborted without a status or has already
+    /// completed.
     pub fn run(&mut self, tag: Tag, media: &mut dyn Media) -> Option<Outcome> {
         if self.tasks.collect_aborted(tag) {
             return Some(Outcome::without_data(Status::TASK_ABORTED));
@@ -211,7 +215,7 @@ impl LogicalUnit {
         Some(self.perform(&nexus, &cdb, &data_out, media))
     }
 
-    /// The commands that wait, oldest first.
+    /// Returns the queued commands, oldest first.
     pub fn waiting(&self) -> impl Iterator<Item = (Tag, &Nexus)> {
         self.tasks
             .waiting
@@ -219,20 +223,21 @@ impl LogicalUnit {
             .map(|task| (task.tag, &task.nexus))
     }
 
-    /// Who is registered and who holds: what PERSISTENT RESERVE IN would say, whoever asks.
+    /// Returns the registrations and the reservation, as PERSISTENT RESERVE IN would report them to
+    /// any nexus.
     #[must_use]
     pub fn persistent_state(&self) -> PersistentState {
         self.persistent.state()
     }
 
-    /// PTPL_A: do registrations survive a power loss now?
+    /// Returns whether registrations currently survive a power loss (PTPL_A).
     #[must_use]
     pub const fn aptpl(&self) -> bool {
         self.persistent.aptpl
     }
 
-    /// Would a power loss leave something else of it than of the unit as it was before? Then that has to be kept before the
-    /// command is answered.
+    /// Returns whether the state that survives a power loss differs from that of `before`. If so,
+    /// it must be persisted before the response is sent.
     #[must_use]
     pub fn survives_otherwise_than(&self, before: &Self) -> bool {
         let survives = self.aptpl() || before.aptpl();
@@ -241,45 +246,45 @@ impl LogicalUnit {
                 || self.persistent_state() != before.persistent_state())
     }
 
-    /// The holder of an SPC-2 reservation. No command tells; tests and simulation may look.
+    /// Returns the holder of an SPC-2 reservation, for tests and simulation. No command reports it.
     #[must_use]
     pub const fn spc2_holder(&self) -> Option<&Nexus> {
         self.spc2.as_ref()
     }
 
-    /// Does this nexus hold the persistent reservation?
+    /// Returns whether `nexus` holds the persistent reservation.
     #[must_use]
     pub fn is_persistent_holder(&self, nexus: &Nexus) -> bool {
         self.persistent.is_holder(nexus)
     }
 
-    /// Is this nexus registered?
+    /// Returns whether `nexus` is registered.
     #[must_use]
     pub fn is_registered(&self, nexus: &Nexus) -> bool {
         self.persistent.is_registered(nexus)
     }
 
-    /// The key that this nexus has registered. Tests and simulation may look.
+    /// Returns the key that `nexus` has registered, for tests and simulation.
     #[must_use]
     pub fn registered_key(&self, nexus: &Nexus) -> Option<Key> {
         self.persistent.registration(nexus).map(|one| one.key)
     }
 
-    /// The same unit without the counter of its past, PRGENERATION: so that a model checker can close its world. For
-    /// whoever compares generations it is another unit.
+    /// Resets PRGENERATION, which keeps a model checker's state space finite. The result is not
+    /// equivalent for callers that compare generations.
     #[must_use]
     pub fn without_generation(mut self) -> Self {
         self.persistent.generation = 0;
         self
     }
 
-    /// Is it reserved, under either protocol? Else everybody may write.
+    /// Returns whether the unit is reserved under either protocol. If not, any nexus may write.
     #[must_use]
     pub const fn is_reserved(&self) -> bool {
         self.persistent.held.is_some() || self.spc2.is_some()
     }
 
-    /// The attentions that wait for this nexus, first first.
+    /// Returns the attentions pending for `nexus`, in reporting order.
     #[must_use]
     pub fn attentions(&self, nexus: &Nexus) -> &[Attention] {
         self.nexuses
@@ -287,18 +292,17 @@ impl LogicalUnit {
             .map_or(&[], |attentions| attentions.waiting())
     }
 
-    /// In which order attentions leave.
+    /// Returns the order in which attentions are reported.
     fn order(&self) -> Queueing {
         Queueing::of(self.config.behaviour)
     }
 
-    /// Does the unit differ in this?
+    /// Returns whether the unit's behaviour exhibits `difference`.
     fn has(&self, difference: Difference) -> bool {
         self.config.behaviour.has(difference)
     }
 
-    /// Calls a rule that may change reservations, with what it needs to know of the unit, and asserts the
-    /// invariants afterwards.
+    /// Runs a rule that may change reservations, then asserts the invariants.
     fn with_surroundings<T>(
         &mut self,
         rule: impl FnOnce(&mut Persistent, &mut Option<Nexus>, &Surroundings<'_>) -> T,
@@ -314,7 +318,7 @@ impl LogicalUnit {
         answer
     }
 
-    /// Makes the nexus known.
+    /// Starts tracking `nexus` if it is new, and returns its attentions.
     fn attach(&mut self, nexus: &Nexus) -> Result<&mut Attentions, Refused> {
         if !self.nexuses.contains_key(nexus) {
             self.make_room_for_a_nexus()?;
@@ -338,8 +342,9 @@ impl LogicalUnit {
                 && self.spc2.as_ref() != Some(nexus)
                 && !self.tasks.waiting.iter().any(|task| task.nexus == *nexus)
         };
-        // First one that loses nothing by being forgotten; else one that meets a power-on in place of what waits
-        // for it. Every visitor leaves a nexus behind that was lost, and most never come back.
+        // Prefer a nexus without pending attentions. Any other will get a power-on attention in
+        // place of its pending ones. Every short-lived session leaves a lost nexus behind, and most
+        // never return.
         let nothing_waits = |(_, attentions): &(&Nexus, &Attentions)| attentions.is_empty();
         let mut candidates = self.nexuses.iter().filter(|(nexus, _)| free(nexus));
         let idle = candidates
@@ -352,11 +357,11 @@ impl LogicalUnit {
         Ok(())
     }
 
-    /// Carries out what a change does to others.
+    /// Applies a change's effects on other nexuses.
     fn apply(&mut self, effects: Effects, by: &Nexus) {
         for (registrant, attention) in effects.attentions {
-            // A port that was registered by another and never came has its attention waiting when it comes;
-            // where there is no room to remember it, it reads the state.
+            // Attach a port that a third party registered, so that the attention is pending when it
+            // first connects. If the table is full, the port has to read the state instead.
             let _known = self.attach(&registrant.nexus);
             for nexus in self.covered(&registrant) {
                 self.establish(&nexus, attention);
@@ -380,7 +385,7 @@ impl LogicalUnit {
         }
     }
 
-    /// The nexuses that a registrant stands for.
+    /// Returns the known nexuses that a registration covers.
     fn covered(&self, registrant: &Registrant) -> Vec<Nexus> {
         self.nexuses
             .keys()
@@ -389,7 +394,7 @@ impl LogicalUnit {
             .collect()
     }
 
-    /// Establishes an attention for a nexus that is known; `hostile` may do otherwise.
+    /// Establishes an attention for a known nexus. `hostile` may delay, replace or drop it.
     fn establish(&mut self, nexus: &Nexus, attention: Attention) {
         let order = self.order();
         let whim = if self.has(Difference::HostileAttentions) {
@@ -408,8 +413,8 @@ impl LogicalUnit {
         }
     }
 
-    /// Aborts the chosen tasks on behalf of `by`; the others whose tasks they were learn of it
-    /// (SAM-5, Aborting commands; TAS of SPC-4 7.5.8).
+    /// Aborts the chosen tasks on behalf of `by`, and notifies the other nexuses affected (SAM-5,
+    /// Aborting commands; TAS in SPC-4 7.5.8).
     fn abort_for(&mut self, by: &Nexus, chosen: impl Fn(&Task) -> bool) {
         if self.has(Difference::AbortDoesNotAbort) && self.whims.one_of(2) == 1 {
             return;

@@ -23,7 +23,8 @@ impl Nexus {
         }
     }
 
-    /// How READ FULL STATUS names it, when it is registered for this target port alone.
+    /// Returns the ID that READ FULL STATUS reports for this nexus when registered without
+    /// ALL_TG_PT.
     #[must_use]
     pub fn id(&self) -> NexusId {
         NexusId::Scsi {

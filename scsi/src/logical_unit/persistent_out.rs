@@ -1,4 +1,4 @@
-//! PERSISTENT RESERVE OUT: from the parameter list to the rule.
+//! PERSISTENT RESERVE OUT: parses the parameter list and dispatches to the rule.
 
 use super::LogicalUnit;
 use super::behaviour::Difference;
@@ -10,10 +10,10 @@ use crate::wire::ParameterError;
 use crate::wire::cdb::PrOutAction;
 use crate::wire::persistent_out::{BasicList, MoveList};
 
-/// What stands before the TransportID of REGISTER AND MOVE (SPC-4 6.16.4).
+/// Number of bytes before the TransportID in a REGISTER AND MOVE list (SPC-4 6.16.4).
 const MOVE_HEADER: usize = 24;
 
-/// The CDB.
+/// The fields of the CDB.
 pub(super) struct Asked {
     pub(super) action: PrOutAction,
     pub(super) scope: u8,
@@ -28,7 +28,7 @@ pub(super) fn perform(
     data_out: &[u8],
 ) -> Result<(), Refused> {
     let length = usize::try_from(asked.parameter_list_length).unwrap_or(usize::MAX);
-    // Fewer bytes than the CDB speaks of: as a list that is too short.
+    // Treat less data than the CDB specifies as a list that is too short.
     let list = data_out.get(..length).unwrap_or_default();
     let effects = match asked.action {
         PrOutAction::RegisterAndMove => relocate(unit, nexus, list)?,
@@ -56,7 +56,7 @@ fn basic(
     if has_options && unit.has(Difference::NoPowerLossNoPorts) {
         return Err(Refused::CDB_FIELD);
     }
-    // SPC-4 5.13.7, table 69: SPEC_I_PT goes with REGISTER alone.
+    // SPC-4 5.13.7, table 69: SPEC_I_PT is valid only with REGISTER.
     if list.initiator_ports.is_some() && asked.action != PrOutAction::Register {
         return Err(Refused::LIST_FIELD);
     }
@@ -127,7 +127,7 @@ fn relocate(unit: &mut LogicalUnit, nexus: &Nexus, list: &[u8]) -> Result<Effect
     unit.with_surroundings(|persistent, _, around| persistent.relocate(nexus, &relocate, around))
 }
 
-/// `hostile`: GOOD, and nothing was done.
+/// Returns whether a `hostile` unit reports GOOD for this command without executing it.
 fn lies(unit: &mut LogicalUnit) -> bool {
     unit.has(Difference::LyingGood) && unit.whims.one_of(16) == 1
 }

@@ -1,14 +1,14 @@
-//! Power loss: everything volatile goes; registrations and reservation stay if the last registration had
-//! APTPL (SPC-4 5.13.5.1), the generation starts at zero (SPC-4 6.15.2).
+//! Power loss clears all volatile state. Registrations and the reservation survive if the last
+//! registration set APTPL (SPC-4 5.13.5.1). The generation restarts at zero (SPC-4 6.15.2).
 //!
-//! The medium is the caller's: [`super::MemoryMedia::power_loss`] drops its cache.
+//! The caller handles the medium: [`super::MemoryMedia::power_loss`] drops its cache.
 
 use super::LogicalUnit;
 use super::attention::{Attentions, POWER_ON, Queueing};
 use super::tasks::TaskSet;
 
 impl LogicalUnit {
-    /// The power goes and comes back. Every nexus meets 29/01, also those that come for the first time.
+    /// Simulates a power cycle. Every nexus gets 29/01, including those that connect later.
     pub fn power_cycle(&mut self) {
         self.tasks = TaskSet {
             next: self.tasks.next,

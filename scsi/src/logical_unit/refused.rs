@@ -1,9 +1,9 @@
-//! Why a command ends with another status than GOOD.
+//! Reasons for a status other than GOOD.
 
 use crate::wire::sense::Sense;
 use crate::wire::status::Status;
 
-/// What a rule answers when it does not do what was asked.
+/// The error with which a rule rejects a command.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Refused {
     /// RESERVATION CONFLICT: no sense data.

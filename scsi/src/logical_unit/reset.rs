@@ -1,13 +1,13 @@
-//! Resets, nexus loss, and the task management functions (SAM-5, Event notification and Task management
-//! functions).
+//! Resets, nexus loss, and the task management functions (SAM-5, Event notification and Task
+//! management functions).
 //!
-//! | what | tasks | SPC-2 reservation | registrations | attention |
+//! | event | aborted tasks | SPC-2 reservation | registrations | attention |
 //! |---|---|---|---|---|
-//! | LUN reset, target reset | all aborted | gone | kept | 29/03, every nexus |
-//! | bus and host reset | all aborted | gone | kept | 29/02, every nexus |
-//! | nexus loss | its own aborted | gone, if its own | kept | 29/07, that nexus |
-//! | CLEAR TASK SET | all aborted | kept | kept | 2F/00, others that lost some |
-//! | ABORT TASK, ABORT TASK SET | one, its own | kept | kept | none |
+//! | LUN reset, target reset | all | released | kept | 29/03, every nexus |
+//! | bus and host reset | all | released | kept | 29/02, every nexus |
+//! | nexus loss | that nexus's | released if it was the holder | kept | 29/07, that nexus |
+//! | CLEAR TASK SET | all | kept | kept | 2F/00, other nexuses that lost tasks |
+//! | ABORT TASK, ABORT TASK SET | one or all of the caller's | kept | kept | none |
 
 use super::attention::{BUS_RESET, DEVICE_RESET, NEXUS_LOSS, POWER_ON_OR_RESET};
 use super::behaviour::Difference;
@@ -17,7 +17,7 @@ use super::{LogicalUnit, Refused};
 use crate::reservation::ResetScope;
 
 impl LogicalUnit {
-    /// A reset that reaches the unit. Whoever asked for it meets the attention like everybody else.
+    /// Resets the unit. Every nexus gets the attention, including the requester.
     pub fn reset(&mut self, scope: ResetScope) {
         let attention = match scope {
             _ if self.has(Difference::ResetAttentionIsPowerOn) => POWER_ON_OR_RESET,
@@ -32,7 +32,7 @@ impl LogicalUnit {
         }
     }
 
-    /// The nexus is gone: its session ended, or its host died.
+    /// Handles the loss of a nexus, because its session ended or its host failed.
     pub fn nexus_loss(&mut self, nexus: &Nexus) {
         self.tasks.abort(|task| task.nexus == *nexus);
         if self.spc2.as_ref() == Some(nexus) {
@@ -46,17 +46,17 @@ impl LogicalUnit {
         }
     }
 
-    /// ABORT TASK: says whether it was there. It ends without status.
+    /// ABORT TASK: aborts a task without a status, and returns whether it was queued.
     pub fn abort(&mut self, tag: Tag) -> bool {
         !self.tasks.abort(|task| task.tag == tag).is_empty()
     }
 
-    /// ABORT TASK SET: every command of this nexus.
+    /// ABORT TASK SET: aborts every command of this nexus.
     pub fn abort_task_set(&mut self, nexus: &Nexus) {
         self.tasks.abort(|task| task.nexus == *nexus);
     }
 
-    /// CLEAR TASK SET: every command of every nexus. Reservations stay.
+    /// CLEAR TASK SET: aborts every command of every nexus. Reservations are unaffected.
     pub fn clear_task_set(&mut self, by: &Nexus) {
         let _known: Result<_, Refused> = self.attach(by);
         self.abort_for(by, |_| true);

@@ -21,7 +21,7 @@ impl Shared {
         ))))
     }
 
-    /// This nexus to the unit. Nothing is sent before its first command.
+    /// Returns a device for this nexus. The unit first sees the nexus when it sends a command.
     #[must_use]
     pub fn device(&self, nexus: Nexus) -> SharedDevice {
         SharedDevice {
@@ -30,15 +30,16 @@ impl Shared {
         }
     }
 
-    /// Looks at the unit, or does to it what no command can: nexus loss, power cycle.
+    /// Gives direct access to the unit, to inspect it or to inject a nexus loss or power cycle.
     pub fn with<T>(&self, act: impl FnOnce(&mut LogicalUnit, &mut MemoryMedia) -> T) -> T {
-        // A unit is sound between commands, also when another thread panicked: it asserts so itself.
+        // Ignore poisoning: the unit is consistent between commands, and asserts its own
+        // invariants.
         let mut locked = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (unit, media) = &mut *locked;
         act(unit, media)
     }
 
-    /// The power goes and comes back: unsynchronised blocks are lost too.
+    /// Simulates a power cycle, which also loses unsynced blocks.
     pub fn power_cycle(&self) {
         self.with(|unit, media| {
             media.power_loss();
@@ -55,14 +56,14 @@ pub struct SharedDevice {
 }
 
 impl SharedDevice {
-    /// Which nexus it is.
+    /// Returns the device's nexus.
     #[must_use]
     pub const fn nexus(&self) -> &Nexus {
         &self.nexus
     }
 }
 
-/// A command that waits for nobody: the bound is kept by being fast.
+/// Commands complete immediately, so the timeout is ignored.
 impl Device for SharedDevice {
     fn execute(
         &mut self,
@@ -97,7 +98,7 @@ impl Device for SharedDevice {
 }
 
 impl Outcome {
-    /// Moves the data phase: as much as the host has room for.
+    /// Performs the data phase, copying as much as fits into the host's buffer.
     #[must_use]
     pub fn deliver(self, data: Data<'_>) -> Completion {
         let transferred = match data {

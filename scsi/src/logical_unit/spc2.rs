@@ -1,13 +1,13 @@
-//! RESERVE and RELEASE of SPC-2, and how they and persistent reservations keep out of each
-//! other's way (SPC-2 5.5.1, SPC-4 5.13.3, CRH).
+//! SPC-2 RESERVE and RELEASE, and their interaction with persistent reservations (SPC-2 5.5.1,
+//! SPC-4 5.13.3, CRH).
 //!
-//! | registered | RESERVE, RELEASE |
+//! | persistent state | RESERVE, RELEASE |
 //! |---|---|
-//! | nobody | as SPC-2 has it |
-//! | the caller holds, or is a registrant of a type that admits registrants | GOOD, nothing happens |
-//! | otherwise somebody | conflict |
+//! | no registrations | as in SPC-2 |
+//! | the caller is the holder, or a registrant that the type admits | GOOD, no change |
+//! | anything else | conflict |
 //!
-//! RELEASE by a nexus that does not hold is GOOD and does nothing.
+//! RELEASE by a non-holder returns GOOD and does nothing.
 
 use super::behaviour::Difference;
 use super::nexus::Nexus;
@@ -52,9 +52,9 @@ pub(super) fn release(
     Ok(())
 }
 
-/// What SPC-2's commands meet.
+/// How the persistent state affects an SPC-2 command.
 enum Standing {
-    /// Nobody is registered: SPC-2 decides.
+    /// There are no registrations, so the SPC-2 rules apply.
     Free,
     /// The persistent reservation already gives the caller what it asks for.
     Persistent,
@@ -65,7 +65,7 @@ fn standing(
     persistent: &Persistent,
     around: &Surroundings<'_>,
 ) -> Result<Standing, Refused> {
-    // Without CRH a unit does not look at registrations here (tgt).
+    // A unit without CRH (tgt) ignores registrations here.
     if persistent.registrants.is_empty() || around.has(Difference::NoCompatibleHandling) {
         return Ok(Standing::Free);
     }

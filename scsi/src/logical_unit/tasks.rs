@@ -1,19 +1,20 @@
-//! Commands that were accepted and have not run yet: the task set (SAM-5, Task set management).
+//! The task set: commands that were accepted and have not run yet (SAM-5, Task set management).
 //!
-//! All are simple tasks: the caller runs them in any order. Invariant: at most [`TASKS_MAX`] wait.
+//! All are simple tasks, which the caller may run in any order. Invariant: at most [`TASKS_MAX`]
+//! are queued.
 
 use super::nexus::Nexus;
 use crate::wire::cdb::Cdb;
 
-/// How many commands the unit keeps waiting; one more meets TASK SET FULL. As many as a Linux host
-/// queues to one LUN by default from two nexuses.
+/// Maximum number of queued commands; further ones get TASK SET FULL. Matches Linux's default queue
+/// depth for one LUN from two nexuses.
 pub const TASKS_MAX: usize = 64;
 
-/// A command that was accepted, for [`super::LogicalUnit::run`].
+/// Identifies an accepted command, for [`super::LogicalUnit::run`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Tag(pub(super) u64);
 
-/// A command that waits.
+/// A queued command.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Task {
     pub(super) tag: Tag,
@@ -22,17 +23,18 @@ pub(super) struct Task {
     pub(super) data_out: Vec<u8>,
 }
 
-/// The commands that wait, oldest first.
+/// The queued commands, oldest first.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct TaskSet {
     pub(super) waiting: Vec<Task>,
     pub(super) next: u64,
-    /// Those that ended with TASK ABORTED, which nobody has been told yet; the newest [`TASKS_MAX`].
+    /// Tasks whose TASK ABORTED status has not been reported yet. Only the newest [`TASKS_MAX`] are
+    /// kept.
     pub(super) aborted: Vec<Tag>,
 }
 
 impl TaskSet {
-    /// Takes one in; `None` when the set is full.
+    /// Queues a command. Returns `None` if the set is full.
     pub(super) fn add(&mut self, nexus: &Nexus, cdb: &Cdb, data_out: &[u8]) -> Option<Tag> {
         if self.waiting.len() >= TASKS_MAX {
             return None;
@@ -48,7 +50,7 @@ impl TaskSet {
         Some(tag)
     }
 
-    /// Gives a command that waits the data that it was accepted without. Says whether it still waits.
+    /// Supplies the data of a queued command. Returns whether the command is still queued.
     pub(super) fn supply(&mut self, tag: Tag, data_out: Vec<u8>) -> bool {
         match self.waiting.iter_mut().find(|task| task.tag == tag) {
             Some(task) => {
@@ -59,13 +61,13 @@ impl TaskSet {
         }
     }
 
-    /// Takes one out to run it.
+    /// Dequeues a task for execution.
     pub(super) fn take(&mut self, tag: Tag) -> Option<Task> {
         let at = self.waiting.iter().position(|task| task.tag == tag)?;
         Some(self.waiting.remove(at))
     }
 
-    /// This one was aborted, and ends with a status.
+    /// Records that a task must complete with TASK ABORTED.
     pub(super) fn ends_aborted(&mut self, tag: Tag) {
         if self.aborted.len() >= TASKS_MAX {
             self.aborted.remove(0);
@@ -73,14 +75,14 @@ impl TaskSet {
         self.aborted.push(tag);
     }
 
-    /// Did this one end with TASK ABORTED? It is told once.
+    /// Returns whether the task has a pending TASK ABORTED status, and consumes it.
     pub(super) fn collect_aborted(&mut self, tag: Tag) -> bool {
         let before = self.aborted.len();
         self.aborted.retain(|one| *one != tag);
         self.aborted.len() != before
     }
 
-    /// Aborts those that are chosen; says whose they were and which.
+    /// Aborts the chosen tasks, and returns their nexuses and tags.
     pub(super) fn abort(&mut self, chosen: impl Fn(&Task) -> bool) -> Vec<(Nexus, Tag)> {
         let (gone, kept) = std::mem::take(&mut self.waiting)
             .into_iter()

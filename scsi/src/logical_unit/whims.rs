@@ -1,6 +1,6 @@
-//! Where `hostile` takes its choices from: a seed given from outside, and nothing else.
+//! The random number generator for `hostile`, determined entirely by the configured seed.
 
-/// A stream of choices (SplitMix64). Part of the state, so that equal units make equal choices.
+/// A SplitMix64 generator. It is part of the unit's state, so that equal units make equal choices.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Whims {
     pub(super) state: u64,
@@ -11,7 +11,7 @@ impl Whims {
         Self { state: seed }
     }
 
-    /// A choice among `n`; the first is for "as it should be".
+    /// Returns a number in `0..n`. Callers use 0 for correct behaviour.
     pub(super) fn one_of(&mut self, n: u64) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.state;

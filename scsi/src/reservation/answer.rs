@@ -1,20 +1,20 @@
-//! What may come back.
+//! The results of reservation operations.
 
 use super::{Attention, Capabilities, PersistentState, Reservation};
 use crate::wire::sense::Sense;
 
-/// What a verb that was performed brought back.
+/// The result of a successful operation.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Reply {
-    /// GOOD, nothing to say.
+    /// GOOD, without data.
     Good,
-    /// The answer to `ReadState`.
+    /// The result of `ReadState`.
     State(PersistentState),
-    /// The answer to `ReadCapabilities`.
+    /// The result of `ReadCapabilities`.
     Capabilities(Capabilities),
 }
 
-/// Why the disk did not do it, when that is neither a conflict nor an attention.
+/// Why the disk refused an operation, other than a conflict or a unit attention.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Refusal {
     /// CHECK CONDITION: the sense says why.
@@ -23,48 +23,48 @@ pub enum Refusal {
     Status(u8),
     /// An NVMe status (SCT and SC in bits 10 to 0).
     Nvme(u16),
-    /// The target's task management refuses to reset, or to clear the task set; its words.
+    /// The target refused a reset or CLEAR TASK SET, with this response.
     Function(String),
-    /// The reply broke a rule of its own format: the disk lies or is cut short.
+    /// The reply was invalid or truncated.
     Malformed(String),
 }
 
-/// Why it is not known whether the verb took effect.
+/// Why an operation's outcome is unknown.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Uncertainty {
-    /// The caller's bound ran out; the command may still take effect later.
+    /// The caller's timeout expired. The command may still take effect later.
     TimedOut,
-    /// The transport failed after the command had left.
+    /// The transport failed after the command was sent.
     Transport(String),
 }
 
-/// Why the verb certainly did not reach the disk.
+/// Why an operation definitely did not reach the disk.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Unsent {
     /// The process lacks a privilege; the text names it (`CAP_SYS_RAWIO`).
     NotPermitted(String),
     /// The path is gone, or there is no connection.
     NoPath(String),
-    /// The path is still busy with an earlier command that outlived its bound.
+    /// The path is still busy with an earlier command that timed out.
     Busy,
 }
 
-/// The answer to one verb.
+/// The outcome of one operation.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Answer {
-    /// Performed.
+    /// The operation succeeded.
     Done(Reply),
-    /// RESERVATION CONFLICT: refused for another's reservation or for a key that does not match.
+    /// RESERVATION CONFLICT: another nexus holds the reservation, or the key does not match.
     Conflict {
-        /// The holder, where the disk tells.
+        /// The holder, if the disk reports it.
         holder: Option<Reservation>,
     },
-    /// Not performed: a Unit Attention was pending. Only verbs that change something end so; a read
-    /// drains attentions (a bounded number) and reports them in [`Exchange::attentions`].
+    /// Not performed, because a unit attention was pending. Only mutating operations fail this way;
+    /// a read drains a bounded number of attentions and reports them in [`Exchange::attentions`].
     Attention(Attention),
     /// Refused by the disk.
     Refused(Refusal),
-    /// The disk, or this way to it, does not have the verb.
+    /// The disk or the backend does not support the operation.
     Unsupported,
     /// The change may or may not have happened, or may happen later: read the state.
     OutcomeUnknown(Uncertainty),
@@ -72,10 +72,10 @@ pub enum Answer {
     NotSent(Unsent),
 }
 
-/// One verb's answer, and the attentions that were met and drained on the way to it.
+/// An operation's outcome, and the unit attentions drained while performing it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Exchange {
-    /// The answer.
+    /// The operation's outcome.
     pub answer: Answer,
     /// Attentions that were drained by a read, oldest first.
     pub attentions: Vec<Attention>,
@@ -90,7 +90,7 @@ impl From<Answer> for Exchange {
     }
 }
 
-/// As an operator reads it.
+/// Formats the reason for operators.
 impl std::fmt::Display for Unsent {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {

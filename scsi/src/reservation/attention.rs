@@ -1,9 +1,11 @@
-//! Unit Attentions: events that a caller sees, and never needs for safety.
+//! Unit attentions. They are reported to the caller, but safety never depends on them.
 
-/// A Unit Attention condition (SAM-5, Unit attention conditions), by its additional sense code and qualifier.
+/// A unit attention condition (SAM-5, Unit attention conditions), identified by its additional
+/// sense code and qualifier.
 ///
-/// A command that ends with one was **not** performed. Others on the nexus (the disk driver, udev) may
-/// eat it first, so every decision that one prompts is also reached by reading state.
+/// A command that reports one was **not** performed. Other users of the nexus (the disk driver,
+/// udev) may consume it first, so every decision that an attention prompts can also be reached by
+/// reading the state.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Attention {
     /// ADDITIONAL SENSE CODE.
@@ -21,15 +23,15 @@ pub enum AttentionKind {
     Reset,
     /// 29/07: this I_T nexus was lost and is back.
     NexusLoss,
-    /// 2A/03: somebody cleared all reservations and registrations.
+    /// 2A/03: another nexus cleared all reservations and registrations.
     ReservationsPreempted,
     /// 2A/04: the holder released.
     ReservationsReleased,
-    /// 2A/05: one's own registration was removed.
+    /// 2A/05: this nexus's registration was removed.
     RegistrationsPreempted,
-    /// 2F/00: one's queued commands were aborted by another.
+    /// 2F/00: another nexus aborted this nexus's queued commands.
     CommandsCleared,
-    /// Anything else: to be noted and the command repeated.
+    /// Any other attention. The caller should record it and retry the command.
     Other,
 }
 
@@ -40,7 +42,7 @@ impl Attention {
         Self { asc, ascq }
     }
 
-    /// What it means to an arbiter.
+    /// Classifies the attention for an arbiter.
     #[must_use]
     pub const fn kind(self) -> AttentionKind {
         match (self.asc, self.ascq) {

@@ -1,21 +1,21 @@
-//! What a disk, and the way to it, can do.
+//! The capabilities of a disk and of the backend that accesses it.
 
 use super::ReservationType;
 
-/// Known, known not, or not known yet.
+/// Whether a feature is supported.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub enum Support {
-    /// The disk says so, or did it.
+    /// The disk reports support, or has performed the operation.
     Yes,
-    /// The disk says no.
+    /// The disk reports no support.
     No,
-    /// It does not tell, and nothing was tried.
+    /// The disk does not report support, and the feature has not been tried.
     #[default]
     Unknown,
 }
 
 impl Support {
-    /// This, or the other where this is unknown.
+    /// Returns `self`, or `other` if `self` is unknown.
     #[must_use]
     pub const fn or(self, other: Self) -> Self {
         match self {
@@ -30,20 +30,20 @@ impl Support {
 pub struct TypeMask(u8);
 
 impl TypeMask {
-    /// With this type added.
+    /// Returns the set with `kind` added.
     #[must_use]
     pub const fn with(self, kind: ReservationType) -> Self {
         Self(self.0 | 1 << kind.nvme_code())
     }
 
-    /// Is this type in it?
+    /// Returns whether the set contains `kind`.
     #[must_use]
     pub const fn contains(self, kind: ReservationType) -> bool {
         self.0 & 1 << kind.nvme_code() != 0
     }
 }
 
-/// Which resets can be sent along this way.
+/// The resets that a backend can send.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct ResetSupport {
     /// LUN reset.
@@ -56,18 +56,19 @@ pub struct ResetSupport {
     pub host: Support,
 }
 
-/// What a disk, and the way to it, can do. What is missing is said here, so that nothing is guessed.
+/// The capabilities of a disk and its backend. Missing features are explicit, so callers need not
+/// guess.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Capabilities {
     /// SPC-2 RESERVE and RELEASE.
     pub spc2: Support,
     /// Persistent reservations (SPC-3, NVMe).
     pub persistent: Support,
-    /// The types it names; `None` when it does not tell (TMV=0).
+    /// The supported types, or `None` if the disk does not report them (TMV=0).
     pub types: Option<TypeMask>,
     /// PTPL_C: can persist through power loss.
     pub aptpl_capable: Support,
-    /// PTPL_A: persists now.
+    /// PTPL_A: persistence through power loss is currently enabled.
     pub aptpl_active: Support,
     /// ATP_C: understands ALL_TG_PT.
     pub all_target_ports: Support,
@@ -79,7 +80,7 @@ pub struct Capabilities {
     pub replace_lost: Support,
     /// READ FULL STATUS, or NVMe report: the state names nexuses.
     pub full_status: Support,
-    /// One registration stands for every path of a host (NVMe); else each nexus registers for itself (SCSI).
+    /// Whether one registration covers all of a host's paths (NVMe), rather than one nexus (SCSI).
     pub host_registration: bool,
     /// One REGISTER may register several nexuses (`IOC_PR_*` on a map: all of its paths).
     pub registers_several: bool,
@@ -89,12 +90,12 @@ pub struct Capabilities {
     pub clear_task_set: Support,
     /// Unit Attentions are raised (not on NVMe, not over `IOC_PR_*`).
     pub attentions: Support,
-    /// Resets.
+    /// The supported resets.
     pub resets: ResetSupport,
 }
 
 impl Capabilities {
-    /// These, and the others' where these do not tell.
+    /// Returns these capabilities, with unknown values taken from `other`.
     #[must_use]
     pub fn or(&self, other: &Self) -> Self {
         Self {

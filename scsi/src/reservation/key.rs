@@ -20,13 +20,13 @@ impl Key {
         }
     }
 
-    /// The 64 bits as they travel on the wire.
+    /// Returns the key's wire value.
     #[must_use]
     pub const fn get(self) -> u64 {
         self.0.get()
     }
 
-    /// The wire value of an optional key: zero for none.
+    /// Returns the wire value of an optional key, which is zero for `None`.
     #[must_use]
     pub const fn to_wire(key: Option<Self>) -> u64 {
         match key {

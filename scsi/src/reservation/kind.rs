@@ -1,4 +1,4 @@
-//! The six live types of a persistent reservation.
+//! The six non-obsolete types of persistent reservation.
 
 use std::fmt;
 
@@ -7,17 +7,17 @@ use std::fmt;
 /// SCSI and NVMe number the types differently, so users name them and never number them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum ReservationType {
-    /// The holder alone writes; everybody reads.
+    /// Only the holder may write; any nexus may read.
     WriteExclusive,
-    /// The holder alone reads and writes.
+    /// Only the holder may read or write.
     ExclusiveAccess,
-    /// Every registrant writes; everybody reads.
+    /// Only registrants may write; any nexus may read.
     WriteExclusiveRegistrantsOnly,
-    /// Every registrant reads and writes; nobody else.
+    /// Only registrants may read or write.
     ExclusiveAccessRegistrantsOnly,
-    /// As registrants only, and every registrant is a holder.
+    /// Like `WriteExclusiveRegistrantsOnly`, but every registrant is a holder.
     WriteExclusiveAllRegistrants,
-    /// As registrants only, and every registrant is a holder.
+    /// Like `ExclusiveAccessRegistrantsOnly`, but every registrant is a holder.
     ExclusiveAccessAllRegistrants,
 }
 
@@ -89,7 +89,7 @@ impl ReservationType {
         Self::ALL.into_iter().find(|kind| kind.name() == name)
     }
 
-    /// The name in words, as SPC spells it.
+    /// Returns the full name used in SPC.
     #[must_use]
     pub const fn words(self) -> &'static str {
         match self {
@@ -102,13 +102,14 @@ impl ReservationType {
         }
     }
 
-    /// Every registrant has the holder's access (the two RO and the two AR types).
+    /// Returns whether every registrant has the holder's access (the RO and AR types).
     #[must_use]
     pub const fn admits_registrants(self) -> bool {
         !matches!(self, Self::WriteExclusive | Self::ExclusiveAccess)
     }
 
-    /// Every registrant is a holder, and the holder's key reads as zero (the two AR types).
+    /// Returns whether every registrant is a holder (the AR types). The holder's key then reads as
+    /// zero.
     #[must_use]
     pub const fn all_registrants(self) -> bool {
         matches!(
@@ -117,7 +118,7 @@ impl ReservationType {
         )
     }
 
-    /// A nexus without the holder's access may still read.
+    /// Returns whether a nexus without the holder's access may still read.
     #[must_use]
     pub const fn admits_strange_reads(self) -> bool {
         matches!(

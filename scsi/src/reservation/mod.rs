@@ -1,9 +1,9 @@
-//! Reservations as values: what is registered, who holds what, what may be asked, what may come back.
+//! Reservations as values: registrations, holders, operations and their results.
 //!
-//! Everything above the seam (the arbitration machines, `qctl`) speaks these values and nothing else;
-//! everything below it (SG_IO, IOC_PR, NVMe, iSCSI, the emulated unit) is a translation of them.
-//! The values are the same for SCSI and NVMe; what a disk cannot say is an `Option` or a capability,
-//! never a guess.
+//! Code above the seam (the arbitration machines, `qctl`) uses only these values, and the backends
+//! below it (SG_IO, IOC_PR, NVMe, iSCSI, the emulated unit) translate them. The values are the same
+//! for SCSI and NVMe. Anything that a disk may not report is an `Option` or a capability, and is
+//! never guessed.
 
 mod answer;
 mod attention;

@@ -1,4 +1,4 @@
-//! Who is registered: an I_T nexus, not a key.
+//! The identity of a registrant, which is an I_T nexus rather than a key.
 
 use crate::wire::transport_id::TransportId;
 use std::fmt;
@@ -19,13 +19,14 @@ impl fmt::Debug for HostId {
     }
 }
 
-/// The registrant: an initiator port seen through a target port (SCSI), or a host (NVMe).
+/// A registrant: a pair of initiator port and target port (SCSI), or a host (NVMe).
 ///
-/// Two registrations with the same key are told apart by this, and one's own registration is
-/// recognised by this, never by the key alone.
+/// Distinguishes registrations that share a key. A node recognises its own registration by this ID,
+/// never by the key alone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum NexusId {
-    /// SCSI: initiator port and the relative identifier of the target port (absent under ALL_TG_PT).
+    /// SCSI: initiator port and the relative identifier of the target port (absent under
+    /// ALL_TG_PT).
     Scsi {
         /// The initiator port.
         initiator: TransportId,

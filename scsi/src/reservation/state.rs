@@ -5,11 +5,12 @@ use super::{Key, NexusId, ReservationType};
 /// One registration.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Registration {
-    /// Its key; several nexuses may share one.
+    /// The registered key, which several nexuses may share.
     pub key: Key,
-    /// The registrant, where the disk tells (READ FULL STATUS, NVMe report); `None` on READ KEYS only.
+    /// The registrant from READ FULL STATUS or an NVMe report, or `None` if only READ KEYS is
+    /// available.
     pub nexus: Option<NexusId>,
-    /// R_HOLDER, where the disk tells.
+    /// R_HOLDER, if the disk reports it.
     pub holder: Option<bool>,
     /// ALL_TG_PT: registered through every target port.
     pub all_target_ports: bool,
@@ -20,15 +21,15 @@ pub struct Registration {
 pub struct Reservation {
     /// The holder's key; `None` under the All Registrants types, where every registrant holds.
     pub key: Option<Key>,
-    /// Its type.
+    /// The reservation type.
     pub kind: ReservationType,
 }
 
-/// Everything that READ KEYS, READ RESERVATION and READ FULL STATUS say together.
+/// The combined results of READ KEYS, READ RESERVATION and READ FULL STATUS.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct PersistentState {
-    /// PRGENERATION. Registrations and preempts count it up; RESERVE and RELEASE do not, so an equal
-    /// generation does not prove an unchanged holder (SPC-4 6.15.2).
+    /// PRGENERATION. Registering and preempting increment it, but RESERVE and RELEASE do not, so an
+    /// equal generation does not prove an unchanged holder (SPC-4 6.15.2).
     pub generation: u32,
     /// One entry for each registered nexus, in the disk's order.
     pub registrations: Vec<Registration>,
@@ -37,7 +38,7 @@ pub struct PersistentState {
 }
 
 impl PersistentState {
-    /// Is this key registered, by whatever nexus?
+    /// Returns whether any nexus has registered `key`.
     #[must_use]
     pub fn has_key(&self, key: Key) -> bool {
         self.registrations
@@ -45,7 +46,8 @@ impl PersistentState {
             .any(|registration| registration.key == key)
     }
 
-    /// Does this key hold the reservation (under the All Registrants types: is it registered)?
+    /// Returns whether `key` holds the reservation. Under an All Registrants type, every registered
+    /// key does.
     #[must_use]
     pub fn is_held_by(&self, key: Key) -> bool {
         self.reservation.is_some_and(|held| match held.key {

@@ -1,4 +1,4 @@
-//! What may be asked of a disk that arbitrates.
+//! The reservation operations that can be sent to a disk.
 
 use super::{Key, ReservationType};
 use crate::wire::transport_id::TransportId;
@@ -16,7 +16,7 @@ pub enum ResetScope {
     Host,
 }
 
-/// The bits that go with a registration.
+/// Options for a registration.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct RegisterOptions {
     /// APTPL: registrations and reservation survive a power loss of the target.
@@ -27,35 +27,35 @@ pub struct RegisterOptions {
     pub also: Vec<TransportId>,
 }
 
-/// One request. Each is one command, but for the reads, which are as many as their answer needs.
+/// A reservation operation. Each is one command, except for reads, which may take several.
 ///
-/// On NVMe the persistent verbs become Reservation Register, Acquire, Release and Report.
+/// On NVMe, the persistent operations map to Reservation Register, Acquire, Release and Report.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Verb {
     /// TEST UNIT READY: has no side effect but to consume one attention.
     TestUnitReady,
-    /// Who is registered, who holds what.
+    /// Reads the registrations and the reservation.
     ReadState,
-    /// What the disk says it can do (REPORT CAPABILITIES and what was learned at open).
+    /// Reads the disk's capabilities (REPORT CAPABILITIES, plus those detected on opening).
     ReadCapabilities,
 
     /// SPC-2 RESERVE: the whole logical unit for this nexus.
     Spc2Reserve,
-    /// SPC-2 RELEASE. GOOD from a nexus that holds nothing, too.
+    /// SPC-2 RELEASE. Returns GOOD even for a non-holder.
     Spc2Release,
 
-    /// REGISTER. `existing` must be what this nexus has registered (none: nothing); `new` none removes.
+    /// REGISTER: adds, replaces or removes this nexus's key.
     Register {
-        /// The key that this nexus has now.
+        /// The nexus's current key, or `None` if it is unregistered. Must match the disk's state.
         existing: Option<Key>,
-        /// The key that it shall have.
+        /// The new key, or `None` to unregister.
         new: Option<Key>,
         /// APTPL, ALL_TG_PT, SPEC_I_PT.
         options: RegisterOptions,
     },
-    /// REGISTER AND IGNORE EXISTING KEY: an operator's verb, never an arbiter's.
+    /// REGISTER AND IGNORE EXISTING KEY. For operators only; an arbiter never sends it.
     RegisterIgnoringExisting {
-        /// The key that this nexus shall have; none removes.
+        /// The new key, or `None` to unregister.
         new: Option<Key>,
         /// APTPL, ALL_TG_PT.
         options: RegisterOptions,
@@ -83,7 +83,8 @@ pub enum Verb {
     Preempt {
         /// The key of this nexus.
         key: Key,
-        /// Whose registrations go; none (all but one's own) only under an All Registrants type.
+        /// The key to unregister. `None` means all other registrants, and is valid only under an
+        /// All Registrants type.
         victim: Option<Key>,
         /// The type to hold if the victim was the holder.
         kind: ReservationType,
@@ -94,7 +95,7 @@ pub enum Verb {
     Move {
         /// The key of this nexus, the holder.
         key: Key,
-        /// The key that the destination shall have.
+        /// The key to register for the destination.
         new: Key,
         /// Unregister this nexus afterwards.
         unregister: bool,
@@ -105,9 +106,9 @@ pub enum Verb {
         /// The destination's target port.
         relative_target_port: u16,
     },
-    /// REPLACE LOST RESERVATION (SPC-4 5.13.11.3). It names no key that is registered: its RESERVATION KEY is zero.
+    /// REPLACE LOST RESERVATION (SPC-4 5.13.11.3). Takes no existing key: RESERVATION KEY is zero.
     ReplaceLost {
-        /// The key that this nexus shall have.
+        /// The key to register for this nexus.
         new: Key,
         /// The type to hold.
         kind: ReservationType,
@@ -117,15 +118,15 @@ pub enum Verb {
     ClearTaskSet,
     /// A reset, without escalation unless asked.
     Reset {
-        /// How far it reaches.
+        /// The scope of the reset.
         scope: ResetScope,
-        /// Let the host go on to a wider scope when this one fails.
+        /// Whether the host may try a wider scope if this one fails.
         escalate: bool,
     },
 }
 
 impl Verb {
-    /// Does performing it change nothing on the disk (but consume attentions)?
+    /// Returns whether the operation leaves the disk unchanged, apart from consuming attentions.
     #[must_use]
     pub const fn is_read(&self) -> bool {
         matches!(
@@ -134,7 +135,7 @@ impl Verb {
         )
     }
 
-    /// The name of the verb, as the standards spell it.
+    /// Returns the operation's name in the standards.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {

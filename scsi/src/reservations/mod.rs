@@ -1,7 +1,7 @@
-//! Seam two: the verbs of [`crate::reservation`], whatever the disk speaks.
+//! The second seam: the operations of [`crate::reservation`], independent of the disk's protocol.
 //!
-//! The arbitration machines and `qctl` know only this trait. Its implementations translate to CDBs over
-//! a [`crate::device::Device`], to `IOC_PR_*`, or to NVMe commands.
+//! The arbitration machines and `qctl` use only this trait. Its implementations translate to CDBs
+//! over a [`crate::device::Device`], to `IOC_PR_*`, or to NVMe commands.
 
 pub mod over_device;
 
@@ -11,26 +11,26 @@ pub use over_device::OverDevice;
 use crate::reservation::{Capabilities, Exchange, Verb};
 use std::time::Duration;
 
-/// One way (one nexus) to one disk.
+/// One path (one nexus) to a disk.
 ///
-/// Rules that every implementation keeps:
-/// * a refusal is an [`crate::reservation::Answer`], never an error;
-/// * a verb that changes something is sent once: no hidden retry;
-/// * a read drains pending attentions, at most eight, and reports every one;
-/// * the call returns within `bound`; a command that outlives it is `OutcomeUnknown`, and may still take
-///   effect, before or after a later call's;
-/// * until it has come back, a later call goes on a further handle of the same nexus where the way can be
-///   opened again, at most four being under way; a change then never overtakes a change of another kind.
-///   Where none is free, the call is `NotSent(Busy)`.
+/// Every implementation guarantees:
+/// * A refusal is an [`crate::reservation::Answer`], never an error.
+/// * A mutating operation is sent once, without hidden retries.
+/// * A read drains up to eight pending attentions, and reports them all.
+/// * A call returns within the timeout `bound`. A command that times out is `OutcomeUnknown`, and
+///   may still take effect before or after later commands.
+/// * While such a command is outstanding, later calls use additional handles on the same nexus if
+///   the path can be reopened, with at most four in flight. A change never overtakes a change of a
+///   different kind. If no handle is free, the call returns `NotSent(Busy)`.
 pub trait Reservations: Send {
-    /// What is known of the disk and of this way to it. Reads nothing.
+    /// Returns the known capabilities of the disk and the path, without I/O.
     fn capabilities(&self) -> Capabilities;
 
-    /// Performs one verb.
+    /// Performs one operation.
     fn perform(&mut self, verb: &Verb, bound: Duration) -> Exchange;
 
-    /// Every thread of its own on which verbs are performed has this with it, from its next verb on. Without
-    /// threads of its own there is nothing to do: the caller's is the caller's.
+    /// Attaches `with` to each of the implementation's worker threads, starting with the thread's
+    /// next operation. Does nothing if operations run on the caller's thread.
     fn accompany(&mut self, with: Companion) {
         drop(with);
     }

@@ -1,11 +1,10 @@
 //! Big-endian fields at named offsets (little-endian for NVMe).
 //!
-//! Reading is total: a byte that did not arrive reads as zero. Whoever must tell a missing byte from a
-//! zero compares the length first; so no reader can panic on what a disk sends.
-//! Writing is into buffers that the caller has sized for the format; writing beyond one is a bug of ours
-//! and panics.
+//! Reads never fail, so data from a disk cannot cause a panic. A missing byte reads as zero; check
+//! the length first if the difference matters. Writes require a buffer sized for the format, and
+//! panic on overflow, which is a bug in the caller.
 
-/// `N` bytes from `at` on; those that did not arrive are zero.
+/// Reads `N` bytes at offset `at`. Missing bytes are zero.
 pub(super) fn array<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     let mut field = [0; N];
     for (to, from) in field.iter_mut().zip(bytes.iter().skip(at)) {
@@ -24,7 +23,7 @@ pub(super) fn bit(bytes: &[u8], at: usize, bit: u8) -> bool {
     byte(bytes, at) & 1 << bit != 0
 }
 
-/// A flag as the bit it occupies.
+/// Returns a byte in which bit number `bit` equals `set`.
 pub(super) const fn flag(set: bool, bit: u8) -> u8 {
     (set as u8) << bit
 }
@@ -54,8 +53,8 @@ pub(super) fn put(bytes: &mut [u8], at: usize, field: &[u8]) {
     bytes[at..at + field.len()].copy_from_slice(field);
 }
 
-/// The ASCII of a space-padded field (SPC-4 4.3.1) without the padding; a byte that is not printable
-/// becomes a dot.
+/// The ASCII of a space-padded field (SPC-4 4.3.1) without the padding; a byte that is not
+/// printable becomes a dot.
 pub(super) fn text(field: &[u8]) -> String {
     let printable: String = field
         .iter()

@@ -8,7 +8,8 @@
 //!                                                          14  LBPME (7), LBPRZ (6)
 //! ```
 //!
-//! Invariants: the block length is not zero, and the number of blocks fits 64 bits, or it is an error.
+//! Invariants: the block length is not zero, and the number of blocks fits 64 bits, or it is an
+//! error.
 
 use super::ParameterError;
 use super::bytes::{be32, be64, bit, byte, flag, put};
@@ -24,7 +25,7 @@ mod field {
     pub(super) const EXPONENT: usize = 13;
     pub(super) const LBPME: (usize, u8) = (14, 7);
     pub(super) const LBPRZ: (usize, u8) = (14, 6);
-    /// What has been there since SBC-2; the rest is read where it arrived.
+    /// Length of the SBC-2 fields. Later fields are read if present.
     pub(super) const LENGTH_16_MIN: usize = 12;
     pub(super) const LENGTH_16: usize = 32;
 }
@@ -35,20 +36,20 @@ pub const ALLOCATION_LENGTH_16: u32 = 32;
 /// READ CAPACITY (10) data.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Capacity10 {
-    /// How many blocks; `None`: more than this form can say, ask with READ CAPACITY (16).
+    /// Number of blocks, or `None` if it is too large for this form and needs READ CAPACITY (16).
     pub blocks: Option<u64>,
-    /// Bytes of a block.
+    /// The block size in bytes.
     pub block_bytes: u32,
 }
 
 impl Capacity10 {
-    /// Bytes of the answer.
+    /// The response length in bytes.
     pub const LENGTH: usize = field::LENGTH_10;
 
-    /// Parses what arrived.
+    /// Parses the response data.
     ///
     /// # Errors
-    /// [`ParameterError`] when it is too short, or a block has no bytes.
+    /// [`ParameterError`] if the data is too short or the block size is zero.
     pub fn parse(arrived: &[u8]) -> Result<Self, ParameterError> {
         ParameterError::at_least(field::LENGTH_10, arrived)?;
         let last = be32(arrived, field::LAST_10);
@@ -58,7 +59,7 @@ impl Capacity10 {
         })
     }
 
-    /// The answer; a count that does not fit is said to be so.
+    /// Encodes the response. A block count that does not fit is encoded as FFFFFFFFh.
     #[must_use]
     pub fn emit(&self) -> [u8; field::LENGTH_10] {
         let mut data = [0; field::LENGTH_10];
@@ -79,9 +80,9 @@ impl Capacity10 {
 /// READ CAPACITY (16) data.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Capacity16 {
-    /// How many blocks; at least one.
+    /// Number of blocks; at least one.
     pub blocks: u64,
-    /// Bytes of a logical block.
+    /// The logical block size in bytes.
     pub block_bytes: u32,
     /// LOGICAL BLOCKS PER PHYSICAL BLOCK EXPONENT, four bits.
     pub physical_block_exponent: u8,
@@ -94,10 +95,11 @@ pub struct Capacity16 {
 }
 
 impl Capacity16 {
-    /// Parses what arrived.
+    /// Parses the response data.
     ///
     /// # Errors
-    /// [`ParameterError`] when it is too short, a block has no bytes, or the count does not fit.
+    /// [`ParameterError`] if the data is too short, the block size is zero, or the block count
+    /// overflows.
     pub fn parse(arrived: &[u8]) -> Result<Self, ParameterError> {
         ParameterError::at_least(field::LENGTH_16_MIN, arrived)?;
         let last = be64(arrived, field::LAST_16);
@@ -116,7 +118,7 @@ impl Capacity16 {
         })
     }
 
-    /// The answer.
+    /// Encodes the response.
     #[must_use]
     pub fn emit(&self) -> [u8; field::LENGTH_16] {
         let mut data = [0; field::LENGTH_16];
@@ -173,7 +175,7 @@ mod tests {
     #[test]
     fn the_long_form() {
         let mut answer = [0; 32];
-        answer[2] = 1; // 2^40 blocks … plus one
+        answer[2] = 1; // 2^40 + 1 blocks
         answer[10] = 2;
         answer[13] = 3;
         answer[14] = 0xc0;

@@ -4,12 +4,12 @@
 //!  0  PERIPHERAL QUALIFIER (7-5), DEVICE TYPE (4-0)     8  VENDOR IDENTIFICATION (8)
 //!  1  RMB (7)      2  VERSION                          16  PRODUCT IDENTIFICATION (16)
 //!  3  RESPONSE DATA FORMAT (3-0) = 2                   32  PRODUCT REVISION LEVEL (4)
-//!  4  ADDITIONAL LENGTH: bytes behind byte 4           58  VERSION DESCRIPTORS (8 of 2)
+//!  4  ADDITIONAL LENGTH: bytes after byte 4            58  VERSION DESCRIPTORS (8 of 2)
 //!  5  TPGS (5-4), 3PC (3), PROTECT (0)
 //!  6  MULTIP (4)   7  CMDQUE (1)
 //! ```
 //!
-//! Invariant: text is what arrived and can be printed; a field that did not arrive is empty.
+//! Invariant: parsed text is printable and limited to the received bytes. A missing field is empty.
 
 use super::ParameterError;
 use super::bytes::{be16, bit, byte, flag, padded, put, text};
@@ -32,11 +32,11 @@ mod field {
     pub(super) const LENGTH: usize = 36;
     pub(super) const VERSION_DESCRIPTORS: usize = 58;
     pub(super) const VERSION_DESCRIPTORS_MAX: usize = 8;
-    /// With version descriptors, and the reserved bytes behind them.
+    /// Length including the version descriptors and the reserved bytes after them.
     pub(super) const LONG_LENGTH: usize = 96;
 }
 
-/// The ALLOCATION LENGTH to ask with: the whole of what is read here.
+/// An ALLOCATION LENGTH that covers all fields parsed here.
 pub const ALLOCATION_LENGTH: u16 = 96;
 
 /// PERIPHERAL DEVICE TYPE of a direct-access block device (SPC-4 6.6.2).
@@ -47,7 +47,8 @@ pub const NO_DEVICE: u8 = 0x1f;
 /// Standard INQUIRY data.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct StandardInquiry {
-    /// PERIPHERAL QUALIFIER, three bits: 0 a unit is there, 1 it could be, 3 there is none.
+    /// PERIPHERAL QUALIFIER, three bits: 0 = connected, 1 = supported but not connected, 3 = no
+    /// unit.
     pub qualifier: u8,
     /// PERIPHERAL DEVICE TYPE, five bits: [`BLOCK_DEVICE`] for a disk.
     pub device_type: u8,
@@ -55,7 +56,8 @@ pub struct StandardInquiry {
     pub removable: bool,
     /// VERSION: 4 SPC-2, 5 SPC-3, 6 SPC-4.
     pub version: u8,
-    /// TPGS, two bits: asymmetric access is managed by 1 the target, 2 the initiator, 3 both.
+    /// TPGS, two bits: asymmetric access is managed by the target (1), the initiator (2) or both
+    /// (3).
     pub target_port_groups: u8,
     /// 3PC: third-party copy.
     pub third_party_copy: bool,
@@ -71,16 +73,16 @@ pub struct StandardInquiry {
     pub product: String,
     /// PRODUCT REVISION LEVEL, at most 4 characters.
     pub revision: String,
-    /// VERSION DESCRIPTORS, at most eight: the standards that it claims.
+    /// Up to eight VERSION DESCRIPTORS: the standards that the device claims to follow.
     pub version_descriptors: Vec<u16>,
 }
 
 impl StandardInquiry {
-    /// Parses what arrived. Many devices send less than the 36 bytes that the standard asks for, so only
-    /// the fixed part in front of ADDITIONAL LENGTH is demanded.
+    /// Parses the response data. Many devices send fewer than the mandatory 36 bytes, so only the
+    /// bytes up to ADDITIONAL LENGTH are required.
     ///
     /// # Errors
-    /// [`ParameterError::Length`] when not even that arrived.
+    /// [`ParameterError::Length`] if those bytes are missing.
     pub fn parse(arrived: &[u8]) -> Result<Self, ParameterError> {
         ParameterError::at_least(field::ADDITIONAL_LENGTH + 1, arrived)?;
         let told = usize::from(byte(arrived, field::ADDITIONAL_LENGTH)) + 5;
@@ -107,7 +109,7 @@ impl StandardInquiry {
         })
     }
 
-    /// The whole answer: 36 bytes, or 96 with version descriptors.
+    /// Encodes the full response: 36 bytes, or 96 with version descriptors.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         let length = if self.version_descriptors.is_empty() {

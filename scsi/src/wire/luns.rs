@@ -1,9 +1,9 @@
-//! Logical unit numbers (SAM-5 4.7), and the REPORT LUNS list of them (SPC-4 6.33).
+//! Logical unit numbers (SAM-5 4.7) and the REPORT LUNS list (SPC-4 6.33).
 //!
 //! ```text
-//!  0  LUN LIST LENGTH (4): bytes that exist      a LUN: ADDRESS METHOD (7-6 of byte 0), then by method
-//!  4  reserved                                     00 peripheral: bus, number (8 bit)
-//!  8  LUNs (8 each)                                01 flat: number (14 bit)
+//!  0  LUN LIST LENGTH (4): untruncated     LUN, by ADDRESS METHOD (bits 7-6 of byte 0):
+//!  4  reserved                               00 peripheral: bus, number (8 bits)
+//!  8  LUNs (8 each)                          01 flat: number (14 bits)
 //! ```
 
 use super::ParameterError;
@@ -17,11 +17,11 @@ mod field {
     pub(super) const LUN_LENGTH: usize = 8;
 }
 
-/// The most LUNs that a list is read for: what a target with a flat address space can have. Bounds what
-/// a length field can make a caller ask for.
+/// Maximum number of LUNs in a list, equal to the size of the flat address space. Limits the buffer
+/// that a length field can make a caller request.
 pub const LUNS_MAX: usize = 1 << 14;
 
-/// A logical unit number, eight bytes with a structure of their own.
+/// A logical unit number in its structured eight-byte form.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Lun(pub [u8; 8]);
 
@@ -38,8 +38,8 @@ impl Lun {
         }
     }
 
-    /// The number of a single-level LUN; `None` for others (well-known units, several levels, another
-    /// bus).
+    /// The number of a single-level LUN; `None` for others (well-known units, several levels,
+    /// another bus).
     #[must_use]
     pub const fn number(self) -> Option<u16> {
         match self.0 {
@@ -61,7 +61,7 @@ impl Lun {
     }
 }
 
-/// The number, or all eight bytes where there is none.
+/// Formats the number, or all eight bytes if the LUN has no simple number.
 impl fmt::Display for Lun {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.number() {
@@ -80,15 +80,16 @@ impl fmt::Debug for Lun {
 /// The LUNs of a target.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct ReportedLuns {
-    /// In the target's order; at most [`LUNS_MAX`].
+    /// Up to [`LUNS_MAX`] LUNs, in the target's order.
     pub luns: Vec<Lun>,
 }
 
 impl ReportedLuns {
-    /// Parses what arrived.
+    /// Parses the response data.
     ///
     /// # Errors
-    /// [`ParameterError::Incomplete`]: there are more, ask again; else the answer is broken.
+    /// [`ParameterError::Incomplete`] if a larger buffer is needed. Any other error means that the
+    /// data is malformed.
     pub fn parse(arrived: &[u8]) -> Result<Self, ParameterError> {
         ParameterError::at_least(field::LUNS, arrived)?;
         let told = length(be32(arrived, field::LIST_LENGTH));
@@ -110,7 +111,7 @@ impl ReportedLuns {
         })
     }
 
-    /// The whole answer.
+    /// Encodes the full response.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         let told = u32::try_from(self.luns.len() * field::LUN_LENGTH).unwrap_or(u32::MAX);

@@ -1,4 +1,4 @@
-//! Bytes to values and back, one file for each format. Pure; bytes are never trusted.
+//! Encoding and decoding, one file per format. The code is pure, and treats all input as untrusted.
 //!
 //! ```text
 //!   host                                        device
@@ -9,16 +9,15 @@
 //! ```
 //!
 //! Invariants:
-//! * no byte sequence makes a parser panic, and none makes it allocate more than a small multiple of
-//!   what arrived;
-//! * a length field is believed only as far as bytes arrived;
-//! * what a parser accepted, `emit` writes such that it parses to the same value;
-//! * code points that are not known are kept or named in the error, never mapped to a known one.
+//! * No input makes a parser panic, or allocate more than a small multiple of the input size.
+//! * A length field is trusted only up to the number of bytes received.
+//! * Every parsed value round-trips through `emit`.
+//! * Unknown codes are preserved or named in the error, never mapped to a known code.
 //!
-//! Each file names its field offsets in one block and cites the clause: by its number where a
-//! published draft was at hand to look it up in (SPC-4 as of revision 36f, SBC-3 as of revision 36,
-//! SPC-2 as of revision 20), else by its name. Nothing here executes, retries,
-//! or decides what an answer means.
+//! Each file defines its field offsets in one block and cites the clause. Clauses are cited by
+//! number where a published draft was available (SPC-4 revision 36f, SBC-3 revision 36, SPC-2
+//! revision 20), and otherwise by name. This module does not execute commands, retry, or interpret
+//! responses.
 
 mod bytes;
 pub mod capacity;

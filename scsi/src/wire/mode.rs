@@ -1,5 +1,5 @@
-//! MODE SENSE data (SPC-4 7.5): the headers, the block descriptor, and the two pages that say how a
-//! disk treats writes and attentions.
+//! MODE SENSE data (SPC-4 7.5): the headers, the block descriptor, and the two pages that describe
+//! how a disk handles writes and attentions.
 //!
 //! ```text
 //! (6)  0 DATA LENGTH          (10)  0 DATA LENGTH (2)
@@ -8,12 +8,12 @@
 //!      3 DESCRIPTOR LENGTH          4 LONGLBA (0)
 //!      4 descriptor, pages          6 DESCRIPTOR LENGTH (2)
 //!                                   8 descriptor, pages
-//! a page: PS (7) SPF (6) PAGE CODE (5-0), PAGE LENGTH, then by page
+//! a page: PS (7) SPF (6) PAGE CODE (5-0), PAGE LENGTH, page-specific fields
 //! ```
 //!
-//! Invariants: pages that are not known are stepped over by their own length; nothing is read beyond
-//! what arrived. Only short block descriptors are understood and sent (SBC-3); a long one is
-//! stepped over.
+//! Invariants: unknown pages are skipped using their length, and nothing is read beyond the
+//! received data. Only short block descriptors are parsed and emitted (SBC-3); a long one is
+//! skipped.
 
 use super::ParameterError;
 use super::bytes::{be16, be32, bit, byte, flag, put};
@@ -54,7 +54,7 @@ pub const CONTROL: u8 = 0x0a;
 /// PAGE CODE that asks for all pages.
 pub const ALL_PAGES: u8 = 0x3f;
 
-/// Which header stands in front.
+/// The header format.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum ModeForm {
     /// MODE SENSE (6).
@@ -66,7 +66,7 @@ pub enum ModeForm {
 /// The Caching page.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct CachingPage {
-    /// WCE: a write may be answered from a volatile cache.
+    /// WCE: a write may complete while its data is still in a volatile cache.
     pub write_cache_enabled: bool,
     /// RCD: reads do not come from a cache.
     pub read_cache_disabled: bool,
@@ -75,17 +75,17 @@ pub struct CachingPage {
 /// The Control page.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct ControlPage {
-    /// TST, three bits: 0 one task set for all nexuses, 1 one for each.
+    /// TST, three bits: 0 = one task set for all nexuses, 1 = one per nexus.
     pub task_set_type: u8,
     /// D_SENSE: sense data come in descriptor form.
     pub descriptor_sense: bool,
-    /// QUEUE ALGORITHM MODIFIER, four bits: 1 commands may be reordered without restriction.
+    /// QUEUE ALGORITHM MODIFIER, four bits: 1 = unrestricted reordering.
     pub queue_algorithm: u8,
     /// SWP: the software write protection is on.
     pub software_write_protect: bool,
-    /// UA_INTLCK_CTRL, two bits: 0 an attention is gone once it was reported.
+    /// UA_INTLCK_CTRL, two bits: 0 = reporting an attention clears it.
     pub attention_interlock: u8,
-    /// TAS: a command that another nexus aborts ends with TASK ABORTED, not in silence.
+    /// TAS: a command aborted by another nexus returns TASK ABORTED rather than no status.
     pub task_aborted_status: bool,
 }
 
@@ -98,7 +98,7 @@ pub struct BlockDescriptor {
     pub block_bytes: u32,
 }
 
-/// What MODE SENSE brings back.
+/// The data returned by MODE SENSE.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct ModeData {
     /// WP: the medium cannot be written now.
@@ -107,17 +107,18 @@ pub struct ModeData {
     pub dpo_fua: bool,
     /// The block descriptor, where there is a short one.
     pub descriptor: Option<BlockDescriptor>,
-    /// The Caching page, where it is among what was asked for.
+    /// The Caching page, if the response includes it.
     pub caching: Option<CachingPage>,
-    /// The Control page, where it is among what was asked for.
+    /// The Control page, if the response includes it.
     pub control: Option<ControlPage>,
 }
 
 impl ModeData {
-    /// Parses what arrived.
+    /// Parses the response data.
     ///
     /// # Errors
-    /// [`ParameterError::Incomplete`]: there is more, ask again; else the answer is broken.
+    /// [`ParameterError::Incomplete`] if a larger buffer is needed. Any other error means that the
+    /// data is malformed.
     pub fn parse(form: ModeForm, arrived: &[u8]) -> Result<Self, ParameterError> {
         let (header, told, specific, descriptor_length, long) = match form {
             ModeForm::Six => (
@@ -155,7 +156,8 @@ impl ModeData {
         Ok(mode)
     }
 
-    /// DPOFUA, which stands in the header: the pages behind it need not have arrived. `None` without a whole header.
+    /// Reads DPOFUA from the header, without needing the pages. Returns `None` if the header is
+    /// incomplete.
     #[must_use]
     pub fn dpo_fua_of_header(form: ModeForm, arrived: &[u8]) -> Option<bool> {
         let (length, specific) = match form {
@@ -188,7 +190,7 @@ impl ModeData {
         Ok(())
     }
 
-    /// The whole answer: header, descriptor if any, and the pages that are there.
+    /// Encodes the full response: the header, and any descriptor and pages.
     #[must_use]
     pub fn emit(&self, form: ModeForm) -> Vec<u8> {
         let mut body = Vec::new();

@@ -9,9 +9,9 @@
 //!     then, with CTDP, a timeouts descriptor
 //! ```
 //!
-//! Timeouts are skipped: none of our bounds comes from a disk.
+//! Timeouts descriptors are skipped, because we never take a timeout from a disk.
 //!
-//! Invariant: SUPPORT codes that are not known are "not told", never yes or no.
+//! Invariant: an unknown SUPPORT code maps to `NotTold`, never to supported or unsupported.
 
 use super::ParameterError;
 use super::bytes::{be16, be32, bit, byte, flag, length, put};
@@ -27,21 +27,21 @@ mod field {
     pub(super) const SERVACTV: u8 = 0;
     pub(super) const CDB_LENGTH: usize = 6;
     pub(super) const DESCRIPTOR_LENGTH: usize = 8;
-    /// DESCRIPTOR LENGTH field of a timeouts descriptor, which counts what follows it.
+    /// Size of a timeouts descriptor's DESCRIPTOR LENGTH field, which counts the bytes after it.
     pub(super) const TIMEOUTS_HEADER_LENGTH: usize = 2;
     pub(super) const SUPPORT: usize = 1;
     pub(super) const CDB_SIZE: usize = 2;
     pub(super) const CDB_USAGE: usize = 4;
 }
 
-/// The most bytes of a list that are asked for: 256 operation codes with 32 service actions each would
-/// fit, with timeouts.
+/// Maximum ALLOCATION LENGTH for the list, enough for 256 operation codes with 32 service actions
+/// each, including timeouts.
 pub const ALLOCATION_LENGTH_MAX: u32 = 256 * 1024;
 
 /// The ALLOCATION LENGTH for one command: any CDB's usage data and a timeouts descriptor.
 pub const ALLOCATION_LENGTH_ONE: u32 = 512;
 
-/// One command that the device server has.
+/// A command that the device server supports.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct SupportedCommand {
     /// OPERATION CODE.
@@ -52,18 +52,19 @@ pub struct SupportedCommand {
     pub cdb_length: u16,
 }
 
-/// Every command that the device server has.
+/// All commands that the device server supports.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct SupportedCommands {
-    /// In the disk's order.
+    /// The commands, in the disk's order.
     pub commands: Vec<SupportedCommand>,
 }
 
 impl SupportedCommands {
-    /// Parses what arrived.
+    /// Parses the response data.
     ///
     /// # Errors
-    /// [`ParameterError::Incomplete`]: ask again; else the answer is broken.
+    /// [`ParameterError::Incomplete`] if a larger buffer is needed. Any other error means that the
+    /// data is malformed.
     pub fn parse(arrived: &[u8]) -> Result<Self, ParameterError> {
         ParameterError::at_least(field::DESCRIPTORS, arrived)?;
         let told = length(be32(arrived, field::DATA_LENGTH));
@@ -103,7 +104,7 @@ impl SupportedCommands {
         Ok(Self { commands })
     }
 
-    /// The whole answer, without timeouts.
+    /// Encodes the full response, without timeouts.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         let told = self.commands.len() * field::DESCRIPTOR_LENGTH;
@@ -125,33 +126,33 @@ impl SupportedCommands {
     }
 }
 
-/// SUPPORT: does the device server have the command (SPC-4 6.35.3)?
+/// SUPPORT: whether the device server supports the command (SPC-4 6.35.3).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum CommandSupport {
-    /// 000b and reserved values: it does not tell now.
+    /// 000b and reserved values: the information is currently unavailable.
     NotTold,
-    /// 001b: no.
+    /// 001b: not supported.
     No,
-    /// 011b: as a standard says.
+    /// 011b: supported as specified in a standard.
     Standard,
-    /// 101b: in the vendor's way.
+    /// 101b: supported in a vendor-specific way.
     Vendor,
 }
 
-/// What the device server says about one command.
+/// The device server's report on one command.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct OneCommand {
-    /// Is it there?
+    /// Whether the command is supported.
     pub support: CommandSupport,
-    /// CDB USAGE DATA: the operation code, then a mask of the bits that are looked at.
+    /// CDB USAGE DATA: the operation code, then a mask of the bits that the device evaluates.
     pub usage: Vec<u8>,
 }
 
 impl OneCommand {
-    /// Parses what arrived.
+    /// Parses the response data.
     ///
     /// # Errors
-    /// [`ParameterError`] when it is shorter than it says.
+    /// [`ParameterError`] if the data is shorter than its declared length.
     pub fn parse(arrived: &[u8]) -> Result<Self, ParameterError> {
         ParameterError::at_least(field::CDB_USAGE, arrived)?;
         let support = match byte(arrived, field::SUPPORT) & 0x07 {
@@ -161,7 +162,7 @@ impl OneCommand {
             _ => CommandSupport::NotTold,
         };
         let needed = field::CDB_USAGE + usize::from(be16(arrived, field::CDB_SIZE));
-        // With "no" and "not told" the rest of the answer is undefined (SPC-4 6.35.3).
+        // Unless the command is supported, the rest of the data is undefined (SPC-4 6.35.3).
         let usage = match support {
             CommandSupport::NotTold | CommandSupport::No => &[][..],
             CommandSupport::Standard | CommandSupport::Vendor => arrived
@@ -174,7 +175,7 @@ impl OneCommand {
         })
     }
 
-    /// The whole answer, without timeouts.
+    /// Encodes the full response, without timeouts.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         let support = match self.support {

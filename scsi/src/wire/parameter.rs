@@ -1,28 +1,29 @@
-//! Why a parameter list was not accepted.
+//! Errors from parsing parameter lists.
 
-/// Why a parameter list (or a data-in answer) was not accepted.
+/// Why a parameter list or data-in response could not be parsed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum ParameterError {
-    /// There is more of it than was asked for, or there may be: ask again with at least this much room.
+    /// The list is, or may be, longer than the allocation length. Retry with at least `needed`
+    /// bytes.
     #[error("the list has {needed} bytes, more than was asked for")]
     Incomplete {
-        /// The bytes that the whole list takes.
+        /// The size of the whole list in bytes.
         needed: usize,
     },
-    /// It is shorter (or, where the length is fixed, longer) than its format.
+    /// The data is too short, or too long for a fixed-length format.
     #[error("{arrived} bytes arrived where the format has {expected}")]
     Length {
-        /// What the format, or the list's own length field, says.
+        /// The length required by the format or by the list's length field.
         expected: usize,
-        /// What arrived.
+        /// Number of bytes received.
         arrived: usize,
     },
-    /// A field holds what the format does not allow.
+    /// A field has an invalid value.
     #[error("byte {at}: {what}")]
     Field {
         /// The offset of the field's first byte in the list.
         at: usize,
-        /// What is wrong with it.
+        /// A description of the problem.
         what: &'static str,
     },
 }

@@ -10,9 +10,8 @@
 //! 28  TransportIDs                              24  one TransportID
 //! ```
 //!
-//! Invariants: every byte of the list is accounted for (a list that is longer or shorter than its own
-//! lengths say is an error); a key of zero is `None`. What the keys mean to an action, and whether a bit
-//! may stand with it, is the device server's to say.
+//! Invariants: a list's size must match its length fields exactly, and a zero key is `None`. The
+//! device server interprets the keys and validates the flags for each action.
 
 use super::ParameterError;
 use super::bytes::{be16, be32, be64, bit, flag, length, put};
@@ -44,10 +43,10 @@ mod register_and_move {
     pub(super) const ID: usize = 24;
 }
 
-/// The list of every action but REGISTER AND MOVE.
+/// The parameter list of every action except REGISTER AND MOVE.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct BasicList {
-    /// RESERVATION KEY: what this nexus has registered.
+    /// RESERVATION KEY: this nexus's registered key.
     pub key: Option<Key>,
     /// SERVICE ACTION RESERVATION KEY: the new key, or the victim's.
     pub service_action_key: Option<Key>,
@@ -55,16 +54,16 @@ pub struct BasicList {
     pub aptpl: bool,
     /// ALL_TG_PT.
     pub all_target_ports: bool,
-    /// SPEC_I_PT: these initiator ports too; `None` without the bit.
+    /// Additional initiator ports to register, or `None` if SPEC_I_PT is clear.
     pub initiator_ports: Option<Vec<TransportId>>,
 }
 
 impl BasicList {
-    /// Parses all the bytes of a parameter list.
+    /// Parses a complete parameter list.
     ///
     /// # Errors
-    /// [`ParameterError::Length`] when the list has not just the bytes that it says (a device server
-    /// answers 1A/00); [`ParameterError::Field`] for a broken TransportID (26/00).
+    /// [`ParameterError::Length`] if the size differs from the declared length (sense 1A/00), or
+    /// [`ParameterError::Field`] for a malformed TransportID (26/00).
     pub fn parse(list: &[u8]) -> Result<Self, ParameterError> {
         ParameterError::at_least(basic::LENGTH, list)?;
         let initiator_ports = if bit(list, basic::FLAGS, basic::SPEC_I_PT) {
@@ -85,7 +84,7 @@ impl BasicList {
         })
     }
 
-    /// The bytes as they travel: 24, and more with SPEC_I_PT only.
+    /// Encodes the list, which is 24 bytes long unless SPEC_I_PT is set.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         let mut list = vec![0; basic::LENGTH];
@@ -105,9 +104,9 @@ impl BasicList {
 /// The list of REGISTER AND MOVE.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct MoveList {
-    /// RESERVATION KEY: what this nexus, the holder, has registered.
+    /// RESERVATION KEY: the registered key of this nexus, the holder.
     pub key: Option<Key>,
-    /// SERVICE ACTION RESERVATION KEY: what the destination shall have; zero is refused by the disk.
+    /// SERVICE ACTION RESERVATION KEY: the destination's key. The disk rejects zero.
     pub service_action_key: Option<Key>,
     /// UNREG: unregister this nexus afterwards.
     pub unregister: bool,
@@ -147,7 +146,7 @@ impl MoveList {
         })
     }
 
-    /// The bytes as they travel.
+    /// Encodes the list.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         let id = self.destination.emit();
@@ -164,14 +163,14 @@ impl MoveList {
     }
 }
 
-/// Both lists start with the two keys.
+/// Writes the two keys with which both list formats start.
 fn put_keys(list: &mut [u8], key: Option<Key>, service_action_key: Option<Key>) {
     put(list, basic::KEY, &Key::to_wire(key).to_be_bytes());
     let service_action_key = Key::to_wire(service_action_key).to_be_bytes();
     put(list, basic::SERVICE_ACTION_KEY, &service_action_key);
 }
 
-/// The list has `fixed` bytes and as many more as it tells.
+/// Checks that the list has exactly `fixed + declared_len` bytes.
 fn exactly(fixed: usize, told: u32, list: &[u8]) -> Result<(), ParameterError> {
     let expected = length(told).saturating_add(fixed);
     let arrived = list.len();
@@ -239,7 +238,7 @@ mod tests {
                 arrived: 24
             }
         );
-        list.extend([0xff; 4]); // a length that nothing arrived for
+        list.extend([0xff; 4]); // a length with no data after it
         assert!(BasicList::parse(&list).is_err());
     }
 
@@ -250,7 +249,7 @@ mod tests {
             ..BasicList::default()
         }
         .emit();
-        list[28 + 24] = 0x05; // iSCSI with an additional length of zero … two: below 20
+        list[28 + 24] = 0x05; // iSCSI with ADDITIONAL LENGTH 2, below the minimum of 20
         let error = BasicList::parse(&list).unwrap_err();
         assert!(
             matches!(error, ParameterError::Field { at: 54, .. }),

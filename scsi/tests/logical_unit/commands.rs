@@ -1,4 +1,4 @@
-//! Commands as CDB and data, for scripts and properties alike.
+//! Command builders shared by the script tests and the property tests.
 
 use scsi::logical_unit::{Nexus, Outcome};
 use scsi::reservation::{Key, ReservationType};
@@ -99,7 +99,7 @@ pub(crate) fn keys(key: u64, service_action_key: u64) -> BasicList {
     }
 }
 
-/// `a` is initiator a through port 1, `a2` through port 2.
+/// Parses a nexus name: `a` is initiator a through port 1, and `a2` is the same through port 2.
 pub(crate) fn nexus(name: &str) -> Nexus {
     let (initiator, port) = name.split_at(1);
     Nexus::new(
@@ -132,7 +132,7 @@ pub(crate) fn name_of(nexus: &Nexus) -> String {
     }
 }
 
-/// How a command ended, in words.
+/// Describes a command's outcome.
 pub(crate) fn words(outcome: &Outcome) -> String {
     match outcome.sense {
         Some(sense) if outcome.status == Status::CHECK_CONDITION => sense.words(),

@@ -1,5 +1,5 @@
-//! The rules of the logical unit: as scripts (one behaviour each, by name), and as properties of random
-//! sequences.
+//! Tests the logical unit's rules with scripts, each named after one behaviour, and with property
+//! tests on random sequences.
 #![expect(clippy::unwrap_used, reason = "helpers of tests that cannot go on")]
 
 mod commands;

@@ -1,7 +1,7 @@
-//! What holds after every step of any sequence, whatever the behaviour (but `hostile`).
+//! Properties that hold after every step of any sequence, for every behaviour except `hostile`.
 //!
-//! The oracle is a second, slow reading of the access tables: it knows nothing of the unit but what
-//! READ FULL STATUS says and who reserved by SPC-2.
+//! The oracle is an independent, naive implementation of the access tables. It uses only the READ
+//! FULL STATUS data and the SPC-2 holder.
 
 use super::commands::{self, Sent, nexus};
 use proptest::prelude::*;
@@ -21,7 +21,7 @@ const BLOCKS: u64 = 4;
 enum Step {
     Execute(usize, Op),
     Queue(usize, Op),
-    /// Runs the oldest command that waits.
+    /// Runs the oldest queued command.
     RunOldest,
     Reset(ResetScope),
     Lost(usize),
@@ -29,7 +29,7 @@ enum Step {
     PowerCycle,
 }
 
-/// A command, small enough that sequences meet themselves.
+/// A command, drawn from a space small enough that commands in a sequence interact.
 #[derive(Clone, Debug)]
 enum Op {
     Ready,
@@ -178,7 +178,7 @@ fn registration<'a>(
     })
 }
 
-/// May this nexus write? The tables, read slowly.
+/// The oracle: returns whether the access tables allow this nexus to write.
 fn may_write(unit: &LogicalUnit, who: &Nexus) -> bool {
     if let Some(holder) = unit.spc2_holder() {
         return holder == who;
@@ -194,7 +194,8 @@ fn may_write(unit: &LogicalUnit, who: &Nexus) -> bool {
     }
 }
 
-/// Does a WRITE of this nexus reach the medium now? Tried on a copy, its attentions drained.
+/// Returns whether a WRITE from this nexus reaches the medium. Tries it on a clone, after draining
+/// attentions.
 fn can_write(unit: &LogicalUnit, who: &Nexus) -> bool {
     let (mut unit, mut media) = (unit.clone(), MemoryMedia::new());
     let write = commands::write(0, 0xff, true);
@@ -207,16 +208,16 @@ fn can_write(unit: &LogicalUnit, who: &Nexus) -> bool {
     media.block(0)[0] == 0xff
 }
 
-/// A unit with what is needed to hold the next step against the one before.
+/// A unit, with the state needed to compare each step with the previous one.
 struct World {
     unit: LogicalUnit,
     media: MemoryMedia,
-    /// Commands that wait, and whether each may write by the tables as they were when it was accepted.
+    /// The queued commands, each with whether it was a permitted write when it was accepted.
     queued: Vec<(Tag, bool)>,
 }
 
 impl World {
-    /// Takes one step; says whether the medium may have changed.
+    /// Runs one step, and returns whether the medium may have changed.
     fn step(&mut self, step: &Step) -> bool {
         match step {
             Step::Execute(who, op) => {
@@ -272,7 +273,7 @@ proptest! {
         };
         for step in &steps {
             let (unit, media) = (world.unit.clone(), world.media.clone());
-            // A SYNCHRONIZE CACHE moves blocks within the medium; what is read stays.
+            // Compare the readable contents, since SYNCHRONIZE CACHE moves blocks internally.
             let contents = |media: &MemoryMedia| (0..BLOCKS).map(|at| media.block(at)).collect::<Vec<_>>();
             let may_change = world.step(step);
 
@@ -280,10 +281,10 @@ proptest! {
             if !may_change {
                 prop_assert_eq!(contents(&media), contents(&world.media), "{:?}", step);
             }
-            // Who can write is who may: the tables are kept, and under an exclusive type no two write.
+            // Exactly the permitted nexuses can write, so an exclusive type has one writer.
             let writers: Vec<&str> = NEXUSES.into_iter().filter(|who| can_write(&world.unit, &nexus(who))).collect();
             let allowed: Vec<&str> = NEXUSES.into_iter().filter(|who| may_write(&world.unit, &nexus(who))).collect();
-            // tgt binds registrations to sessions: one that is listed may be nobody's any more.
+            // tgt binds registrations to sessions, so a listed one may be orphaned.
             if behaviour == Behaviour::Tgt {
                 prop_assert!(writers.iter().all(|who| allowed.contains(who)), "{:?} {:?}", writers, allowed);
             } else {
@@ -298,7 +299,7 @@ proptest! {
                     prop_assert_eq!(holders, 1);
                 }
             }
-            // SPC-2 and persistent reservations keep out of each other's way.
+            // SPC-2 and persistent reservations are mutually exclusive.
             if behaviour != Behaviour::Tgt {
                 prop_assert!(world.unit.spc2_holder().is_none() || state.registrations.is_empty());
             }
@@ -333,7 +334,8 @@ proptest! {
                 unit.execute(who, &register.cdb, &register.data_out, media);
             }
         };
-        // Both registered, whatever went before: SPC-2 reservations are reset away, PR survives that.
+        // Register both nexuses from any prior state. The reset clears an SPC-2 reservation and
+        // keeps the persistent state.
         world.unit.reset(ResetScope::Lun);
         ignore(&mut world.unit, &mut world.media, &victim, 0x66);
         ignore(&mut world.unit, &mut world.media, &me, 0x77);
@@ -412,7 +414,7 @@ proptest! {
         let at = at.index(image.len());
         image[at] ^= flip;
         if let Ok(unit) = LogicalUnit::from_image(&image) {
-            // What was taken is a unit that works.
+            // Any accepted image must yield a working unit.
             prop_assert_eq!(LogicalUnit::from_image(&unit.to_image()), Ok(unit.clone()));
             can_write(&unit, &nexus("a"));
         }

@@ -1,18 +1,18 @@
-//! The scripts under `testscripts/logical_unit`: nexuses act by verbs (the prefix is the nexus: `a`, `b`,
-//! `a2` for a through port 2), answers and state are printed.
+//! Runs the scripts in `testscripts/logical_unit`, printing responses and state. A command's prefix
+//! names its nexus: `a`, `b`, or `a2` for initiator a through port 2.
 //!
-//! | verb | |
+//! | command | meaning |
 //! |---|---|
-//! | `unit [behaviour=…]` | a new unit with two target ports |
-//! | `a: ready`, `inquiry`, `sense`, `capacity`, `mode`, `opcodes` | plain commands |
+//! | `unit [behaviour=…]` | creates a unit with two target ports |
+//! | `a: ready`, `inquiry`, `sense`, `capacity10`, `mode`, `opcodes` | plain commands |
 //! | `a: reserve6`, `release6`, `reserve10`, `release10` | SPC-2 |
-//! | `a: register [key=K] [new=K] [aptpl] [all] [also="b,c"] [ignore]` | and the other actions by name |
+//! | `a: register [key=K] [new=K] [aptpl] [all] [also="b,c"] [ignore]` | PR OUT, by action name |
 //! | `a: keys`, `reservation`, `full-status`, `capabilities` | PERSISTENT RESERVE IN |
-//! | `a: write LBA BYTE [fua]`, `read LBA`, `swap LBA OLD NEW`, `sync` | the medium |
-//! | `a: raw CDB [DATA]` | any bytes |
+//! | `a: write LBA BYTE [fua]`, `read LBA`, `swap LBA OLD NEW`, `sync` | medium access |
+//! | `a: raw CDB [DATA]` | arbitrary bytes |
 //! | `a: queue VERB…`, `run TAG`, `abort TAG` | accept now, run later |
-//! | `reset SCOPE`, `a: lost`, `a: clear-task-set`, `power-cycle` | what happens to the unit |
-//! | `state` | what is registered and held, and who has which attentions waiting |
+//! | `reset SCOPE`, `a: lost`, `a: clear-task-set`, `power-cycle` | events on the unit |
+//! | `state` | prints registrations, the reservation and pending attentions |
 
 use super::commands::{self, Sent, name_of, nexus, plain, words};
 use goldenscript::{Argument, Command as Line, Context};
@@ -32,7 +32,7 @@ use std::path::Path;
 
 type Outcomes = Result<String, Box<dyn Error>>;
 
-/// Allocation length of every read: no script has longer answers.
+/// Allocation length for reads, enough for every script's responses.
 const ALLOCATION: u16 = 4096;
 
 #[derive(Default)]
@@ -134,7 +134,7 @@ impl Script {
     }
 }
 
-/// The command that a line says; its positional arguments start at `first`.
+/// Builds the command for a script line, whose positional arguments start at `first`.
 fn command(verb: &str, line: &Line, first: usize) -> Result<Sent, Box<dyn Error>> {
     let number =
         |at: usize| -> Result<u64, Box<dyn Error>> { value(positional(line, first + at)?) };
@@ -245,7 +245,7 @@ fn command(verb: &str, line: &Line, first: usize) -> Result<Sent, Box<dyn Error>
     })
 }
 
-/// How it ended, and what it brought.
+/// Formats a command's status and data.
 fn print(verb: &str, outcome: &Outcome) -> String {
     if outcome.status != Status::GOOD {
         return words(outcome);
@@ -313,7 +313,7 @@ fn print(verb: &str, outcome: &Outcome) -> String {
     }
 }
 
-/// What is registered and held, and the attentions that wait.
+/// Formats the registrations, the reservation and the pending attentions.
 fn state(unit: &LogicalUnit) -> String {
     let state = unit.persistent_state();
     let mut text = format!("generation {}", state.generation);
@@ -366,7 +366,7 @@ fn registrant(one: &Registration) -> String {
     }
 }
 
-/// The options that a line may have; a misspelt one must not pass for "none".
+/// The valid option names, so that a misspelt option is not treated as absent.
 const OPTIONS: [&str; 7] = ["behaviour", "key", "new", "victim", "type", "also", "to"];
 
 fn check_options(line: &Line) -> Result<(), Box<dyn Error>> {

@@ -1,7 +1,7 @@
 //! Block devices, files and kernel modules.
 //!
-//! A block device is read and written past the page cache: what a case sees is what the medium has and what the
-//! device answers, not what the cache kept.
+//! Block device I/O bypasses the page cache, so a test case sees the medium's contents and the
+//! device's responses.
 
 use ::tests::protocol::{Answer, IO_BYTES_MAX, runs_of};
 use nix::fcntl::OFlag;
@@ -9,7 +9,7 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt as _, FileTypeExt as _, OpenOptionsExt as _};
 
-/// What O_DIRECT wants of a buffer's address on every device of the lab.
+/// Buffer alignment in bytes that satisfies O_DIRECT on every lab device.
 const ALIGNMENT: usize = 4096;
 
 pub(crate) fn read(path: &str, offset: u64, length: u32) -> Answer {
@@ -86,7 +86,7 @@ fn answer(
         }
         let file = options.open(path)?;
         let length = usize::try_from(length).unwrap_or(usize::MAX);
-        // A vector with room to begin at an aligned address inside it: no unsafe allocation.
+        // Over-allocate and use an aligned subslice, which avoids unsafe allocation.
         let mut room = vec![0_u8; length + ALIGNMENT];
         let start = room.as_ptr().align_offset(ALIGNMENT);
         transfer(&file, &mut room[start..start + length])

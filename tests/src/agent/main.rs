@@ -1,11 +1,12 @@
-//! The agent: the lab's hands inside a guest.
+//! The agent, which executes the lab's requests inside a guest.
 //!
-//! It reads requests from a virtio-serial port, carries out one at a time, and answers each once
-//! ([`tests::protocol`]). It judges nothing: what a case expects, only the lab knows.
+//! It reads requests from a virtio-serial port, executes them one at a time, and replies once to
+//! each ([`tests::protocol`]). Only the lab evaluates the results.
 //!
 //! Invariants:
-//! * a program that never ends cannot hold it up: every wait has the bound that came with the request;
-//! * it outlives the lab's side of the port, which goes away when the guest's state is saved.
+//! * A program that never exits cannot block the agent, because every wait uses the request's
+//!   timeout.
+//! * The agent survives the lab disconnecting, which happens when the guest's state is saved.
 
 mod files;
 mod process;
@@ -17,7 +18,7 @@ use std::io::{self, Read as _, Write as _};
 use std::thread::sleep;
 use std::time::Duration;
 
-/// How long to wait before looking again at a port whose other side is away.
+/// Interval between reads of a disconnected port.
 const AWAY: Duration = Duration::from_millis(5);
 
 fn main() -> io::Result<()> {
@@ -26,7 +27,7 @@ fn main() -> io::Result<()> {
     let mut pending = Vec::new();
     let mut chunk = vec![0; 1 << 16];
     loop {
-        // A port without the lab reads as end of file; the lab comes back when the state is restored.
+        // A disconnected port reads as end of file. The lab reconnects after restoring the state.
         let read = match port.read(&mut chunk) {
             Ok(0) => {
                 sleep(AWAY);
@@ -89,7 +90,7 @@ fn carry_out(processes: &mut Processes, request: Request) -> Answer {
     }
 }
 
-/// The port's node has no fixed name without udev: it is looked up by the name that the lab gave it.
+/// Opens the port by the name that the lab gave it, since its node has no fixed name without udev.
 fn open_port() -> io::Result<File> {
     for entry in std::fs::read_dir("/sys/class/virtio-ports")? {
         let entry = entry?;

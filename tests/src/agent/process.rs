@@ -1,7 +1,7 @@
-//! Programs: run to their end, or started, signalled and watched.
+//! Runs programs to completion, or starts, signals and monitors them in the background.
 //!
-//! Each program has threads of its own that read what it prints and wait for its end, so that nothing here waits
-//! longer than it was told to, and a program that sits in the kernel for ever costs one thread.
+//! Dedicated threads read each program's output and wait for it to exit. No call therefore exceeds
+//! its timeout, and a program stuck in the kernel only ties up its own threads.
 
 use ::tests::protocol::{Answer, Ended, OUTPUT_BYTES_MAX, at_path};
 use std::collections::BTreeMap;
@@ -15,13 +15,13 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// How long after its end a program's pipes may stay open (a grandchild has them) before the answer goes without.
+/// How long to wait for an exited program's pipes to close. A grandchild may hold them open.
 const LINGER: Duration = Duration::from_millis(300);
 
-/// How long a killed program may take to be gone before it counts as stuck.
+/// How long a killed program may take to exit before it counts as stuck.
 const REAP: Duration = Duration::from_secs(2);
 
-/// What is known of a program; filled by its threads.
+/// A program's output and exit status, as collected by its threads.
 #[derive(Default)]
 struct Seen {
     stdout: Vec<u8>,
@@ -34,7 +34,7 @@ struct Seen {
 struct Process {
     pid: Pid,
     seen: Arc<(Mutex<Seen>, Condvar)>,
-    /// How much of stdout the event waits have gone past.
+    /// Number of stdout bytes that event waits have consumed.
     looked_at: usize,
 }
 
@@ -49,7 +49,7 @@ pub(crate) fn run(argv: &[String], stdin: &str, bound: Duration) -> Answer {
     };
     let in_time = process.wait_for(bound, |seen| seen.ended.is_some());
     if !in_time {
-        // Already gone is as good.
+        // Ignore the error if the process has already exited.
         let _ = kill(process.pid, Signal::SIGKILL);
         let stuck = !process.wait_for(REAP, |seen| seen.ended.is_some());
         let mut ended = process.ended();
@@ -120,7 +120,7 @@ impl Processes {
                     return true;
                 }
             }
-            // What has ended prints no more: no need to wait for the bound.
+            // An exited program prints nothing more, so stop waiting.
             seen.ended.is_some() && seen.open_pipes == 0
         });
         process.looked_at = from;
@@ -163,7 +163,8 @@ impl Process {
         let seen: Arc<(Mutex<Seen>, Condvar)> = Arc::default();
         lock(&seen.0).open_pipes = 2;
         if let Some(mut input) = child.stdin.take() {
-            // A program that reads nothing of it is no mistake. What the lab sends fits a pipe.
+            // The program need not read its input. The input fits the pipe buffer, so this does not
+            // block.
             drop(input.write_all(stdin.as_bytes()));
         }
         if let Some(pipe) = child.stdout.take() {
@@ -180,7 +181,7 @@ impl Process {
         })
     }
 
-    /// Waits until the condition holds; says whether it came to hold within the bound.
+    /// Waits for the condition, and returns whether it held before the timeout.
     fn wait_for(&self, bound: Duration, mut holds: impl FnMut(&Seen) -> bool) -> bool {
         let deadline = Instant::now() + bound;
         let mut seen = lock(&self.seen.0);
@@ -201,7 +202,7 @@ impl Process {
         }
     }
 
-    /// How it ended, with all that it printed.
+    /// Returns the exit status and the complete output.
     fn ended(&self) -> Ended {
         self.wait_for(LINGER, |seen| seen.open_pipes == 0);
         self.printed()
@@ -238,7 +239,8 @@ fn collect(
             };
             let mut seen_now = lock(&seen.0);
             let kept = part(&mut seen_now);
-            // Read on, or the program would block on a full pipe; but keep no more than this.
+            // Limit the stored output, but keep reading so that the program does not block on a
+            // full pipe.
             let room = OUTPUT_BYTES_MAX.saturating_sub(kept.len()).min(read);
             kept.extend_from_slice(&chunk[..room]);
             drop(seen_now);
@@ -262,7 +264,7 @@ fn reap(mut child: Child, started: Instant, seen: Arc<(Mutex<Seen>, Condvar)>) {
     });
 }
 
-/// Has this line of JSON all the fields, each with that value?
+/// Returns whether the JSON line has all the given field values.
 fn matches(line: &str, fields: &[(String, String)]) -> bool {
     let Ok(document) = serde_json::from_str::<serde_json::Value>(line) else {
         return false;
@@ -276,7 +278,8 @@ fn misunderstood(why: String) -> Answer {
     Answer::Misunderstood { why }
 }
 
-/// No thread panics while it holds the lock, and if one did, what was read is still worth telling.
+/// Locks the state, ignoring poisoning. No thread panics under the lock, and the output would still
+/// be useful if one did.
 fn lock(seen: &Mutex<Seen>) -> MutexGuard<'_, Seen> {
     seen.lock().unwrap_or_else(PoisonError::into_inner)
 }

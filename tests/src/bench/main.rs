@@ -1,7 +1,9 @@
-//! How much `scsi::linux` costs beside the bare ioctl, and `qctl` beside `sg_persist`, on a kernel disk.
+//! Benchmarks `scsi::linux` against the bare ioctl, and `qctl` against `sg_persist`, on a kernel
+//! disk.
 //!
-//! Medians of interleaved rounds in one run: what one of a pair meets, the other meets too. Under emulation the
-//! figures themselves say nothing; their ratios do. Printed as one document of JSON, and judged by nobody here.
+//! Reports medians of interleaved rounds, so that noise affects both sides equally. Under emulation
+//! only the ratios are meaningful. The results are printed as one JSON document, and are not
+//! evaluated here.
 #![expect(clippy::print_stdout, reason = "a program's result")]
 
 use ::tests::bare_ioctl::{self, Data as BareData};
@@ -17,7 +19,7 @@ use std::time::{Duration, Instant};
 
 /// Rounds of commands: enough that the median of a noisy guest is stable to a few percent.
 const COMMAND_ROUNDS: usize = 4000;
-/// Rounds of processes.
+/// Number of rounds for the whole-process benchmarks.
 const PROCESS_ROUNDS: usize = 15;
 const BOUND: Duration = Duration::from_secs(10);
 
@@ -49,7 +51,8 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// The device itself, and the device on the thread that keeps the caller's bound: two hand-overs a command.
+/// Labels for the plain device, and for the device behind the timeout thread, which adds two thread
+/// switches per command.
 const DIRECT: &str = "scsi::linux::SgIo";
 const BOUNDED: &str = "scsi::disk::open, bounded";
 
@@ -62,7 +65,7 @@ fn open_bounded(disk: &str) -> Result<Box<dyn Device>> {
         .context("no way to send commands to this disk")
 }
 
-/// The same command through both, in turns.
+/// Times one command through our device and the bare ioctl, alternately.
 fn commands(
     way: &str,
     name: &str,
@@ -76,7 +79,7 @@ fn commands(
     let mut our_times = Vec::with_capacity(COMMAND_ROUNDS);
     let mut bare_times = Vec::with_capacity(COMMAND_ROUNDS);
     for round in 0..COMMAND_ROUNDS {
-        // Whoever goes first in a round goes second in the next.
+        // Alternate which side goes first.
         for turn in [round % 2, (round + 1) % 2] {
             let began = Instant::now();
             if turn == 0 {
@@ -103,7 +106,7 @@ fn commands(
     Ok(pair(name, way, our_times, "bare ioctl", bare_times))
 }
 
-/// Whole processes, in turns.
+/// Times two whole processes, alternately.
 fn processes(ours: &[&str], theirs: &[&str]) -> Result<Value> {
     let time = |argv: &[&str]| -> Result<Duration> {
         let began = Instant::now();

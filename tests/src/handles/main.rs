@@ -1,8 +1,8 @@
-//! A command that the disk does not answer holds up no other: the next goes over a further handle of the path,
-//! which is opened only then.
+//! Checks that an unanswered command does not block the next one, which uses an additional handle
+//! opened on demand.
 //!
-//! `lab-handles DISK OPTIONS EVERY_NTH`: the last two are the files with which scsi_debug is told to swallow
-//! commands.
+//! Usage: `lab-handles DISK OPTIONS EVERY_NTH`. The last two are the scsi_debug control files that
+//! make it drop commands.
 #![expect(clippy::print_stdout, reason = "a program's result")]
 
 use anyhow::{Context as _, Result, ensure};
@@ -14,9 +14,9 @@ use std::time::{Duration, Instant};
 
 /// scsi_debug's bit for "swallow every nth command".
 const SWALLOW: &str = "4";
-/// Far below the kernel's own timeout of two seconds.
+/// A command timeout far below the kernel's own two seconds.
 const SHORT: Duration = Duration::from_millis(300);
-/// Within this the kernel has given up every command that was swallowed, and has recovered.
+/// Time within which the kernel must have aborted all dropped commands and recovered.
 const RECOVERED: Duration = Duration::from_secs(60);
 
 fn main() -> Result<()> {
@@ -64,7 +64,7 @@ fn main() -> Result<()> {
     let began = Instant::now();
     loop {
         match ready(&mut way, SHORT) {
-            // Later than the kernel gives up.
+            // Keep probing until the kernel's timeout has passed.
             Answer::Done(_) if began.elapsed() > Duration::from_secs(5) => break,
             Answer::Done(_)
             | Answer::OutcomeUnknown(Uncertainty::TimedOut)

@@ -1,8 +1,8 @@
-//! Our own programs for the guests.
+//! Builds this project's programs for the guests.
 //!
-//! A guest has the C library of Debian 12. Where the host's is no newer, the guests run what the workspace's own release
-//! build makes, and nothing is compiled twice. Elsewhere the programs are built once more, static.
-//! A debug build of the lab gives the guests debug programs.
+//! Guests have Debian 12's C library. If the host's is no newer, they run the workspace's own
+//! build, so nothing is compiled twice. Otherwise the programs are rebuilt with static linking. A
+//! debug build of the lab gives the guests debug programs.
 
 use crate::paths::Paths;
 use anyhow::{Context as _, Result, ensure};
@@ -22,8 +22,8 @@ const PROFILE: &str = if cfg!(debug_assertions) {
 /// The version of the C library in a guest.
 const GUEST_LIBC: (u32, u32) = (2, 36);
 
-/// Our programs, and the daemon that the documents show. No package is named, since the selection decides on features: what
-/// the workspace has built is used again.
+/// Our programs, and the example daemon from the docs. No package is selected, because that would
+/// change the features and prevent reuse of the workspace's build.
 const PROGRAMS: [(&str, &str); 7] = [
     ("--bin", "qctl"),
     ("--bin", "lab-agent"),
@@ -34,7 +34,7 @@ const PROGRAMS: [(&str, &str); 7] = [
     ("--example", "daemon"),
 ];
 
-/// Builds them; gives file and name of each.
+/// Builds the programs, and returns the path and name of each.
 pub(crate) fn build(paths: &Paths) -> Result<Vec<(PathBuf, String)>> {
     let is_static = !host_libc_is_old_enough();
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
@@ -44,7 +44,8 @@ pub(crate) fn build(paths: &Paths) -> Result<Vec<(PathBuf, String)>> {
         .args(["build", "--quiet"])
         .args((PROFILE == "release").then_some("--release"))
         .args(PROGRAMS.iter().flat_map(|(kind, name)| [kind, name]));
-    // `cargo lab` has told this process which package it is of. Build scripts that look at that would build half of the workspace anew.
+    // Remove the package variables that `cargo lab` has set. Build scripts that read them would
+    // trigger a rebuild of half the workspace.
     let of_this_package = |name: &OsString| {
         let name = name.to_string_lossy();
         name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
@@ -81,12 +82,12 @@ pub(crate) fn build(paths: &Paths) -> Result<Vec<(PathBuf, String)>> {
     programs.collect()
 }
 
-/// Our program, which runs on the host too.
+/// Returns the path of `qctl`, which also runs on the host.
 pub(crate) fn qctl(paths: &Paths) -> PathBuf {
     paths.programs().join("qctl")
 }
 
-/// Leaves out what a debugger wants: a guest keeps its programs in memory.
+/// Strips debug information, because a guest keeps its programs in memory.
 fn strip(from: &Path, to: &Path) -> Result<()> {
     let status = Command::new("strip").arg("-o").arg(to).arg(from).status();
     let status = status.context("run strip, of the package binutils")?;
@@ -100,7 +101,7 @@ fn host_libc_is_old_enough() -> bool {
     answer.is_ok_and(|said| libc_version(&said).is_some_and(|version| version <= GUEST_LIBC))
 }
 
-/// Reads `glibc 2.36`.
+/// Parses a version such as `glibc 2.36`.
 fn libc_version(said: &str) -> Option<(u32, u32)> {
     let (major, minor) = said.trim().strip_prefix("glibc ")?.split_once('.')?;
     Some((major.parse().ok()?, minor.parse().ok()?))

@@ -1,11 +1,11 @@
-//! The same sequence twice, each in a fresh guest: once by qctl, once by the programs that everybody knows.
+//! Runs a sequence twice in fresh guests: once with qctl, and once with the standard tools.
 //!
-//! What must be equal, step by step: the exit status, every command that changes something as the target itself saw
-//! it complete (which nexus, which bytes, which status), the parameter lists, and what the disk says afterwards.
-//! What may differ: commands that only read; they are counted and shown.
+//! Each step must match in exit status, mutating commands as the target completed them (nexus,
+//! bytes and status), parameter lists, and the resulting disk state. Read-only commands may differ;
+//! they are counted and shown.
 //!
-//! The judge of commands is the kernel's own tracing of LIO, so neither program is asked what it sent. Parameter
-//! lists are in no trace of the kernel: they are taken from `qctl --trace` and `sg_persist -vv`.
+//! Commands come from the kernel's LIO trace rather than from the programs. The trace has no
+//! parameter lists, so those come from `qctl --trace` and `sg_persist -vv`.
 
 use crate::group::Group;
 use crate::guest::Guest;
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 const TRACING: Duration = Duration::from_secs(20);
 
-/// A command as the target saw it end.
+/// A completed command, as traced by the target.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Command {
     nexus: String,
@@ -27,7 +27,7 @@ struct Command {
     status: String,
 }
 
-/// What came of one step.
+/// The result of one step.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Account {
     status: Option<i32>,
@@ -39,13 +39,13 @@ struct Account {
 /// One of the two passes.
 #[derive(Debug)]
 struct Pass {
-    /// By the line of the step.
+    /// The results, by the step's line number.
     accounts: BTreeMap<usize, Account>,
-    /// How often which command that only reads was sent.
+    /// Number of times that each read-only command was sent.
     reads: BTreeMap<&'static str, u32>,
 }
 
-/// Plays both passes; what to show when they are equal.
+/// Runs both passes, and returns a summary if they match.
 pub(crate) fn compare(
     case: &Case,
     group: &Group,
@@ -82,7 +82,7 @@ fn pass(case: &Case, group: &Group, mut guest: Guest, is_theirs: bool) -> Result
         &mut guest,
         "mount -t tracefs none /sys/kernel/tracing; echo 1 > /sys/kernel/tracing/events/target/target_cmd_complete/enable",
     )?;
-    // The last nexus looks, so that the attentions of the others are left to their own commands.
+    // Observe through the last nexus, so as not to consume the other nexuses' attentions.
     let observer = group
         .nodes
         .keys()
@@ -99,7 +99,7 @@ fn pass(case: &Case, group: &Group, mut guest: Guest, is_theirs: bool) -> Result
             && is_theirs
         {
             argv.clone_from(peer);
-            // Texts are each program's own; the status is not.
+            // The programs print different text, so check only the exit status.
             played
                 .expects
                 .retain(|expect| matches!(expect, crate::script::Expect::Exit(_)));
@@ -122,7 +122,7 @@ fn pass(case: &Case, group: &Group, mut guest: Guest, is_theirs: bool) -> Result
             }
         }
         let observed = observe(&mut player.guest, group, observer)?;
-        // The looks are not part of the sequence.
+        // Discard the observer's commands from the trace.
         shell(&mut player.guest, "echo > /sys/kernel/tracing/trace")?;
         if step.peer.is_some() {
             let account = Account {
@@ -146,7 +146,12 @@ fn shell(guest: &mut Guest, script: &str) -> Result<String> {
     Ok(ended.stdout)
 }
 
-/// `... target_cmd_complete: NEXUS <- LUN 000 tag 0xc6 status GOOD (sense ...) ... CDB 5f 00 ... (TA:...`
+/// Parses a trace line of this form:
+///
+/// ```text
+/// ... target_cmd_complete: NEXUS <- LUN 000 tag 0xc6 status GOOD (sense ...)
+///     ... CDB 5f 00 ... (TA:...
+/// ```
 fn parse_command(line: &str) -> Option<Command> {
     let (_, rest) = line.split_once("target_cmd_complete: ")?;
     let nexus = rest.split_whitespace().next()?.to_owned();
@@ -165,7 +170,8 @@ fn parse_command(line: &str) -> Option<Command> {
     })
 }
 
-/// The length that an operation code's group has (SPC-4, 4.3.4.1); the trace always shows sixteen bytes.
+/// Returns the CDB length for an operation code's group (SPC-4, 4.3.4.1). The trace always shows
+/// sixteen bytes.
 const fn cdb_length(opcode: u8) -> usize {
     match opcode >> 5 {
         0 => 6,
@@ -175,7 +181,7 @@ const fn cdb_length(opcode: u8) -> usize {
     }
 }
 
-/// The name of a command that changes nothing; none for all others.
+/// Returns the name of a read-only command, or `None` for any other.
 fn read_name(cdb: &[u8]) -> Option<&'static str> {
     Some(match *cdb.first()? {
         0x00 => "TEST UNIT READY",
@@ -191,18 +197,18 @@ fn read_name(cdb: &[u8]) -> Option<&'static str> {
     })
 }
 
-/// The parameter lists of commands that change something, from what either program prints.
+/// Extracts the parameter lists of mutating commands from either program's output.
 fn parameters(text: &str) -> Vec<Vec<u8>> {
     let mut lists: Vec<Vec<u8>> = Vec::new();
     let mut is_list = false;
     for line in text.lines() {
         if let Some(hex) = line.strip_prefix("  > ") {
-            // qctl: below the line of its CDB.
+            // qctl prints the list below its CDB line.
             if let Some(list) = lists.last_mut() {
                 list.extend(hex_bytes(hex.split_whitespace()));
             }
         } else if line.contains(": cdb ") {
-            // The list, if there is one, belongs to this command; of no interest but for those that change.
+            // Start a list for this command. It stays empty unless the command is mutating.
             lists.retain(|list| !list.is_empty());
             lists.push(Vec::new());
             is_list = false;

@@ -1,18 +1,21 @@
-//! A group of cases: the guest that they run in.
+//! A group of test cases, defined by the guest that they run in.
 //!
 //! ```text
 //! # What this guest is, and why.
-//! kernel debian12                     one of those that `image::kernel` knows
-//! cpus 1                              processors of the guest (default 1)
-//! disk 64                             /dev/vda of so many MiB, zeros at a case's start; it outlives a `power-cut`
-//! only all                            left out of the core set
-//! modules sd_mod sg tcm_loop          loaded first, with what they depend on; `name(parameters)` where needed
-//! node a sd=/dev/sda id=naa.60..1     a nexus: its nodes by name, and what tells it in READ FULL STATUS
-//! fence_scsi                          that agent is in the guest too, and the Python that runs it
-//! served                              beside each guest a target of ours runs on the host (`guest::served`); such
-//!                                     a guest is booted for each case
-//! drive iqn.2026-01.lab:q1            QEMU's own iSCSI driver logs in to that target: the guest's next disk
-//! setup                               the rest is a shell script, run once; its end is what every case begins with
+//! kernel debian12                  a kernel that `image::kernel` knows
+//! cpus 1                           number of processors (default 1)
+//! disk 64                          size of /dev/vda in MiB; zeroed for each case, and kept
+//!                                  across a `power-cut`
+//! only all                         excluded from the core set
+//! modules sd_mod sg tcm_loop       loaded first, with dependencies; or `name(parameters)`
+//! node a sd=/dev/sda id=naa.60..1  a nexus: its device nodes, and its ID in READ FULL STATUS
+//! fence_scsi                       adds that agent, and the Python that runs it
+//! served                           runs our target on the host for each guest
+//!                                  (`guest::served`); the guest is then booted for each case
+//! drive iqn.2026-01.lab:q1         attaches that target as the next disk, through QEMU's
+//!                                  iSCSI driver
+//! setup                            the rest is a shell script, run once; every case starts
+//!                                  from the resulting state
 //! ```
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -22,35 +25,35 @@ use std::path::Path;
 /// A nexus of a group's guest.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Node {
-    /// Device nodes and other words, by name: `sd`, `sg`, `id`, ...
+    /// Device nodes and other variables, by name: `sd`, `sg`, `id`, ...
     pub(crate) words: BTreeMap<String, String>,
 }
 
-/// A group.
+/// A parsed group file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Group {
     pub(crate) name: String,
-    /// What the guest is, in its file's words.
+    /// The guest's description, from the file's comments.
     pub(crate) about: String,
     pub(crate) kernel: String,
     pub(crate) cpus: u32,
     pub(crate) only_all: bool,
-    /// Names with their parameters.
+    /// The kernel modules, as (name, parameters).
     pub(crate) modules: Vec<(String, String)>,
     pub(crate) nodes: BTreeMap<String, Node>,
-    /// A target of ours on the host is part of it.
+    /// Whether our iSCSI target runs on the host for each guest.
     pub(crate) served: bool,
-    /// fence_scsi is in its guest.
+    /// Whether the guest includes fence_scsi.
     pub(crate) fence_scsi: bool,
     /// The names of QEMU's own initiators, one for each disk.
     pub(crate) drives: Vec<String>,
-    /// Mebibytes of a disk of the case's own (/dev/vda) that outlives its machine; 0 for none.
+    /// Size in MiB of the per-case disk (/dev/vda), which outlives the guest, or 0 for no disk.
     pub(crate) disk_mib: u64,
     pub(crate) setup: String,
 }
 
 impl Group {
-    /// Every group, by name.
+    /// Reads all groups in a directory, keyed by name.
     pub(crate) fn read_all(folder: &Path) -> Result<BTreeMap<String, Self>> {
         let mut groups = BTreeMap::new();
         for entry in
@@ -65,7 +68,8 @@ impl Group {
         Ok(groups)
     }
 
-    /// The name of its guest's archive: one for all groups of a kernel, but for what only some need.
+    /// Returns the name of the guest's archive. Groups with the same kernel share one, unless they
+    /// need fence_scsi.
     pub(crate) fn image(&self) -> String {
         if self.fence_scsi {
             format!("{}-fence_scsi", self.kernel)
@@ -154,7 +158,7 @@ impl Group {
         Ok(())
     }
 
-    /// Puts the group's words in the place of `{sd}` (of this node) and `{b.sd}` (of node b).
+    /// Expands placeholders such as `{sd}` (of this node) and `{b.sd}` (of node b).
     pub(crate) fn fill_in(&self, node: &str, text: &str) -> Result<String> {
         let mut out = String::new();
         let mut rest = text;
@@ -164,7 +168,7 @@ impl Group {
             let end = behind.find('}').unwrap_or(0);
             let name = &behind[..end];
             let (of, word) = name.split_once('.').unwrap_or((node, name));
-            // Braces of JSON and of shells pass through: only names are ours.
+            // Only names are placeholders. JSON and shell braces pass through.
             if name.is_empty()
                 || !name
                     .bytes()
@@ -187,7 +191,7 @@ impl Group {
     }
 }
 
-/// `name` or `name(parameters)`.
+/// Parses `name` or `name(parameters)`.
 fn module(word: &str) -> (String, String) {
     match word.split_once('(') {
         Some((name, parameters)) => (

@@ -1,12 +1,11 @@
-//! How many guests run at a time, and which cases they play.
+//! Schedules the cases on a limited number of concurrent guests.
 
 use std::num::NonZero;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-/// How many guests play at a time. Cases that wait for spans of time to pass leave the processors to those that work:
-/// so many of these as there are processors, and twice as many of those beside them. More would make each slow enough
-/// to miss its bounds.
+/// The number of concurrent guests: one per processor for CPU-bound cases, and twice that for cases
+/// that mostly wait. More would slow the guests enough to cause timeouts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Jobs {
     waiting: usize,
@@ -31,7 +30,8 @@ impl Jobs {
         (2 * self.working).min(self.waiting + self.working)
     }
 
-    /// Plays them all, the results in no order. Who has nothing left to work at takes one that waits.
+    /// Runs all items, and returns the results in any order. Workers for CPU-bound items take over
+    /// waiting items when they run out.
     pub(crate) fn play<T: Sync, R: Send>(
         self,
         waiting: &[T],
@@ -64,7 +64,7 @@ impl Jobs {
     }
 }
 
-/// Items that several take, each once, in order.
+/// A shared queue that hands out each item once, in order.
 struct Queue<'a, T> {
     items: &'a [T],
     next: AtomicUsize,
@@ -83,7 +83,7 @@ impl<'a, T> Queue<'a, T> {
     }
 }
 
-/// Does the work for each item, some at a time; the results in the items' order.
+/// Runs `work` on up to `jobs` items at a time, and returns the results in item order.
 pub(crate) fn in_parallel<T: Sync, R: Send>(
     jobs: usize,
     items: &[T],

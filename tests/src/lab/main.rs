@@ -1,12 +1,13 @@
-//! `cargo lab`: our programs on the disks of the real Linux kernel, in guests that need no hardware and no root.
+//! `cargo lab`: tests our programs against real Linux kernel disks, in guests that need neither
+//! hardware nor root.
 //!
 //! ```text
 //! packages ─► image (kernel, archive) ─► guest, set up and saved, one for each group
 //!                                               │
-//! cases (tests/lab/cases/GROUP/NAME) ─► script ─► play in a restored guest ─► report
+//! cases (tests/lab/cases/GROUP/NAME) ─► script ─► run in a restored guest ─► report
 //! ```
 //!
-//! It decides what passed. It never installs anything, and never touches a disk of the host.
+//! The lab evaluates the results. It never installs anything or touches the host's disks.
 
 mod binaries;
 mod compare;
@@ -33,7 +34,7 @@ use std::process::ExitCode;
 use suite::Suite;
 
 fn main() -> ExitCode {
-    // Not by returning the error: what went wrong is told in one line, without a backtrace.
+    // Print the error instead of returning it, to get one line without a backtrace.
     run().unwrap_or_else(|error| {
         say(&format!("the lab cannot work: {error:#}"));
         ExitCode::FAILURE

@@ -1,6 +1,6 @@
-//! What a disk says of its reservations, read and told by programs that are not ours.
+//! Reads a disk's reservation state with third-party tools.
 //!
-//! `sg_persist` for SCSI, `nvme` for NVMe. A nexus with a pending attention answers that first; it is asked again.
+//! Uses `sg_persist` for SCSI and `nvme` for NVMe. A read that reports a unit attention is retried.
 
 use crate::group::Group;
 use crate::guest::Guest;
@@ -9,30 +9,30 @@ use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 use std::time::Duration;
 
-/// How long one reading may take.
+/// Timeout for one read.
 const BOUND: Duration = Duration::from_secs(20);
-/// More attentions than a nexus queues.
+/// Maximum number of retries, which exceeds the attentions that a nexus can queue.
 const ATTENTIONS_MAX: usize = 8;
 /// sg_persist's exit status for an attention.
 const UNIT_ATTENTION: i32 = 6;
-/// And for a reservation conflict: under an SPC-2 reservation nobody else may even look.
+/// sg_persist's exit status for a reservation conflict. An SPC-2 reservation blocks even reads.
 const CONFLICT: i32 = 24;
 
-/// What was read.
+/// The observed reservation state.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Observed {
-    /// A reservation of SPC-2 kept even the reader out.
+    /// Whether an SPC-2 reservation blocked the read.
     pub(crate) is_closed: bool,
     /// The registered keys, sorted.
     pub(crate) keys: Vec<String>,
-    /// Key and type.
+    /// The holder's key and the reservation type.
     pub(crate) holder: Option<(String, String)>,
-    /// Nexus, key, and does it hold; sorted.
+    /// The registrations as (nexus, key, is holder), sorted.
     pub(crate) full: Vec<(String, String, bool)>,
 }
 
 impl Observed {
-    /// In one line, for messages.
+    /// Formats the state as one line, for messages.
     pub(crate) fn to_line(&self) -> String {
         if self.is_closed {
             return "closed to the reader by an SPC-2 reservation".to_owned();
@@ -151,7 +151,7 @@ fn parse_full(text: &str, group: &Group) -> Result<Vec<(String, String, bool)>> 
     Ok(full)
 }
 
-/// Whose registration it is: the node whose `id` the TransportID has.
+/// Returns the node whose `id` appears in the registration's TransportID.
 fn nexus_of(part: &str, group: &Group) -> Result<String> {
     group
         .nodes

@@ -15,7 +15,7 @@ cargo lab [OPTIONS] [FILTER]...   play the cases whose group/name has one of the
   --json FILE   write the results there too
   --help        this";
 
-/// What was asked for.
+/// The parsed command line.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Options {
     pub(crate) help: bool,
@@ -52,13 +52,14 @@ impl Options {
         Ok(options)
     }
 
-    /// Was it asked for by its name, so that it is played although it is not in the core set?
+    /// Returns whether the case was requested by name or group, and so runs even outside the core
+    /// set.
     pub(crate) fn names(&self, group: &str, full_name: &str) -> bool {
         self.group.as_deref() == Some(group)
             || self.filters.iter().any(|filter| full_name.contains(filter))
     }
 
-    /// Is a case asked for at all?
+    /// Returns whether the case passes the group and name filters.
     pub(crate) fn selects(&self, group: &str, full_name: &str) -> bool {
         self.group.as_deref().is_none_or(|wanted| wanted == group)
             && (self.filters.is_empty()

@@ -1,6 +1,6 @@
-//! Programs of ours outside of the guest, on the host: another node of the cluster when the guest as a whole stands still.
+//! Runs our programs on the host, to act as another cluster node while the whole guest is paused.
 //!
-//! Invariants: nothing outlives the case; every wait has a bound.
+//! Invariants: no process outlives its case, and every wait has a timeout.
 
 use ::tests::protocol::{Ended, at_path};
 use anyhow::{Context as _, Result, bail};
@@ -23,12 +23,12 @@ pub(crate) struct Outside {
     process: Child,
     began: Instant,
     lines: Receiver<String>,
-    /// All that was read of it.
+    /// The output read so far.
     printed: String,
 }
 
 impl Outside {
-    /// Starts it; `qctl` stands for our program.
+    /// Starts a program. The name `qctl` resolves to our own build.
     pub(crate) fn start(qctl: &Path, argv: &[String]) -> Result<Self> {
         let (program, words) = argv.split_first().context("a program")?;
         let program = if program == "qctl" {
@@ -64,7 +64,7 @@ impl Outside {
         })
     }
 
-    /// Reads on until a line of JSON with these fields.
+    /// Reads output until a JSON line has these field values.
     pub(crate) fn event(&mut self, fields: &[(String, String)], bound: Duration) -> Result<String> {
         let deadline = Instant::now() + bound;
         loop {
@@ -83,7 +83,7 @@ impl Outside {
         }
     }
 
-    /// All that it has printed so far.
+    /// Returns all output so far.
     pub(crate) fn printed(&mut self) -> &str {
         while let Ok(line) = self.lines.try_recv() {
             self.keep(&line);
@@ -99,7 +99,7 @@ impl Outside {
         )?)
     }
 
-    /// Waits for its end.
+    /// Waits for the program to exit.
     pub(crate) fn wait(&mut self, bound: Duration) -> Result<Ended> {
         let deadline = Instant::now() + bound;
         loop {

@@ -1,18 +1,19 @@
-//! Where the lab keeps things: all of it under `target/lab`, all of it can be deleted.
+//! The lab's directories. Everything that it generates is under `target/lab`, and is safe to
+//! delete.
 //!
 //! ```text
-//! target/lab/apt/SUITE/      lists of what a suite serves (private: the machine's own lists stay as they are)
-//!            debs/           packages as downloaded; their names have their versions
+//! target/lab/apt/SUITE/      private package lists; the host's lists are untouched
+//!            debs/           downloaded packages, with versions in their names
 //!            unpacked/NAME/  a package's files
-//!            kernels/NAME/   vmlinux, and modules decompressed
-//!            build/          our own programs, static, where the host's C library is newer than the guests'
-//!            programs/       our own programs as the guests get them
+//!            kernels/NAME/   vmlinux and decompressed modules
+//!            build/          static builds, if the host's C library is newer than the guests'
+//!            programs/       our programs as the guests get them
 //!            run/            initramfs images, saved states, consoles
 //! ```
 
 use std::path::{Path, PathBuf};
 
-/// The folders of the lab.
+/// The lab's directories.
 #[derive(Clone, Debug)]
 pub(crate) struct Paths {
     /// The workspace's root.
@@ -40,12 +41,12 @@ impl Paths {
         self.workspace.join("tests/lab/groups")
     }
 
-    /// The cases, a folder for each group.
+    /// Returns the directory of cases, which has one subdirectory per group.
     pub(crate) fn cases(&self) -> PathBuf {
         self.workspace.join("tests/lab/cases")
     }
 
-    /// The names of the cases that `--quick` plays.
+    /// Returns the file that lists the cases for `--quick`.
     pub(crate) fn quick(&self) -> PathBuf {
         self.workspace.join("tests/lab/quick")
     }

@@ -1,4 +1,4 @@
-//! Plays the steps of one case in one guest, and judges each.
+//! Runs the steps of one case in one guest, and checks each result.
 #![expect(
     clippy::wildcard_enum_match_arm,
     reason = "an answer of any other kind is the agent's mistake"
@@ -18,50 +18,50 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 const BLOCK_BYTES: u32 = 512;
-/// How long one command may take unless its step says otherwise. Under emulation a loaded machine needs seconds for
-/// what is milliseconds elsewhere.
+/// Default timeout for a command. Under emulation on a loaded host, work that normally takes
+/// milliseconds can take seconds.
 const COMMAND: Duration = Duration::from_secs(30);
 /// How long one read or write may take.
 const TRANSFER: Duration = Duration::from_secs(20);
-/// Between two tries of an `until`.
+/// Delay between two attempts of an `until` step.
 const RETRY: Duration = Duration::from_millis(100);
 
 /// Marks a wrong result, as opposed to a result that did not come in time.
 pub(crate) const FAILED_CHECK: &str = "FAILED CHECK";
 
-/// What came of a step.
+/// The result of a step.
 #[derive(Debug)]
 pub(crate) enum Outcome {
-    /// There was nothing to come of it.
+    /// The step succeeded without output.
     Nothing,
     Ended(Ended),
     Observed(Observed),
-    /// The kernel refused.
+    /// A system call failed.
     Errno {
         name: String,
         what: String,
     },
-    /// The medium is not as it should be.
+    /// The medium has unexpected contents.
     Media(String),
-    /// A process has printed only this so far.
+    /// A process's output so far, which lacks the expected line.
     Printed(String),
 }
 
-/// A case being played.
+/// A running case.
 pub(crate) struct Player<'a> {
     pub(crate) guest: Guest,
     pub(crate) group: &'a Group,
-    /// The whole case's end.
+    /// The deadline for the whole case.
     pub(crate) deadline: Instant,
-    /// What `print` steps asked to show.
+    /// The output collected by `print` steps.
     pub(crate) shown: Vec<String>,
     last_printed: String,
     /// The programs that were started in this guest.
     started: Vec<String>,
-    /// Our program on the host, and those of it that run there.
+    /// The path of `qctl` on the host, for the processes in `outside`.
     qctl: PathBuf,
     outside: BTreeMap<String, Outside>,
-    /// What programs had printed when their machines were killed.
+    /// The programs' output from before power cuts, by name.
     printed: BTreeMap<String, String>,
 }
 
@@ -80,12 +80,12 @@ impl<'a> Player<'a> {
         }
     }
 
-    /// What `qctl` is outside of the guest.
+    /// Sets the path of `qctl` on the host.
     pub(crate) fn with_qctl(self, qctl: PathBuf) -> Self {
         Self { qctl, ..self }
     }
 
-    /// Plays a step: does it, and compares what came with what must.
+    /// Runs a step, and checks its outcome against the expectations.
     pub(crate) fn play(&mut self, step: &Step) -> Result<Outcome> {
         let patience = Instant::now() + step.until.unwrap_or_default();
         loop {
@@ -105,7 +105,7 @@ impl<'a> Player<'a> {
         }
     }
 
-    /// Runs a command on a node, its words filled in.
+    /// Runs a command on a node, after expanding placeholders.
     pub(crate) fn run(&mut self, node: &str, argv: &[String], bound: Duration) -> Result<Ended> {
         let argv = self.fill_in(node, argv)?;
         let ended = self.guest.run(&argv, "", bound.min(self.left()))?;
@@ -221,10 +221,10 @@ impl<'a> Player<'a> {
         })
     }
 
-    /// Kills the machine, and goes on in the one that is given.
+    /// Kills the guest, and continues in the one that `next` returns.
     pub(crate) fn power_cut(&mut self, next: impl FnOnce() -> Result<Guest>) -> Result<()> {
         for name in std::mem::take(&mut self.started) {
-            // Only what is known here before the cut was surely said before it.
+            // Only output collected before the cut is certain to precede it.
             let printed = self.printed_by(&name)?;
             self.printed.entry(name).or_default().push_str(&printed);
         }
@@ -311,7 +311,7 @@ impl<'a> Player<'a> {
         })
     }
 
-    /// A request that is done or refused.
+    /// Sends a request that returns only success or an errno.
     fn done(&mut self, request: &Request) -> Result<Outcome> {
         match self.ask(request, TRANSFER)? {
             Answer::Done => Ok(Outcome::Nothing),
@@ -371,12 +371,12 @@ fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Whether a slow guest can explain why this outcome was judged wrong.
+/// Returns whether a slow guest could explain the failed check.
 fn is_timeout(step: &Step, outcome: &Outcome) -> bool {
     step.until.is_some() || matches!(outcome, Outcome::Ended(Ended { status: None, .. }))
 }
 
-/// Compares what came of a step with what must.
+/// Checks a step's outcome against its expectations.
 fn judge(step: &Step, outcome: &Outcome) -> Result<()> {
     match outcome {
         Outcome::Ended(ended) => judge_end(&step.expects, ended),
@@ -496,7 +496,7 @@ fn judge_observed(expects: &[Expect], observed: &Observed) -> Result<()> {
     Ok(())
 }
 
-/// Is it a document of JSON with this value at this path?
+/// Returns whether `text` is JSON with this value at this path.
 fn has(text: &str, path: &str, wanted: &str) -> bool {
     let Ok(document) = serde_json::from_str::<Value>(text) else {
         return false;

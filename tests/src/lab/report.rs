@@ -1,4 +1,5 @@
-//! What the lab says: a line for each case as it ends, then what failed and why, and the counts in the last line.
+//! The lab's output: one line per finished case, then the failures with their reasons, and the
+//! totals on the last line.
 #![expect(
     clippy::print_stdout,
     reason = "a program's results go to stdout; this file prints them all"
@@ -13,32 +14,31 @@ use std::time::Duration;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Verdict {
     Passed,
-    /// What was not as it must be.
+    /// The case failed, for this reason.
     Failed(String),
-    /// Why it was not played.
+    /// The case was skipped, for this reason.
     Skipped(String),
 }
 
-/// A case that is over.
+/// The result of a finished case.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct CaseResult {
     pub(crate) group: String,
-    /// Group and name; and which of several times.
+    /// The group and case name, with the repetition number if there are several.
     pub(crate) name: String,
     pub(crate) verdict: Verdict,
-    /// Why it, or the restoring of its guest, took more than one try.
+    /// Why the case, or restoring its guest, was retried.
     pub(crate) retried: Option<String>,
     pub(crate) took: Duration,
-    /// What the case asked to show.
+    /// The output of the case's `print` steps.
     pub(crate) shown: Vec<String>,
 }
 
-/// Says something.
 pub(crate) fn say(text: &str) {
     println!("{text}");
 }
 
-/// Says how a case ended.
+/// Prints a case's result.
 pub(crate) fn say_case(result: &CaseResult) {
     let word = match result.verdict {
         Verdict::Passed => "ok     ",
@@ -55,13 +55,13 @@ pub(crate) fn say_case(result: &CaseResult) {
             say(&format!("    | {line}"));
         }
     }
-    // The whole of it comes at the end.
+    // The summary has the full message.
     if let Verdict::Failed(why) = &result.verdict {
         say(&format!("    ! {}", why.lines().next().unwrap_or_default()));
     }
 }
 
-/// Says all that remains to be said; true when nothing failed.
+/// Prints the summary, and returns `true` if no case failed.
 pub(crate) fn say_end(results: &[CaseResult], remarks: &[String]) -> bool {
     let count =
         |is: fn(&Verdict) -> bool| results.iter().filter(|result| is(&result.verdict)).count();
@@ -110,7 +110,7 @@ pub(crate) fn say_end(results: &[CaseResult], remarks: &[String]) -> bool {
     failed == 0
 }
 
-/// Writes the results for programs.
+/// Writes the results as JSON.
 pub(crate) fn write_json(results: &[CaseResult], remarks: &[String], to: &Path) -> Result<()> {
     let count = |word: &str| {
         results

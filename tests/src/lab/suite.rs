@@ -1,4 +1,4 @@
-//! The whole run: what is played, the guests that it needs, and several guests at a time.
+//! Runs the whole suite: selects the cases, prepares their guests, and runs several at a time.
 #![expect(
     clippy::wildcard_enum_match_arm,
     reason = "an answer of any other kind is the agent's mistake"
@@ -28,29 +28,31 @@ use std::time::{Duration, Instant};
 const SETUP: Duration = Duration::from_secs(120);
 /// How long one module may take to load.
 const LOAD: Duration = Duration::from_secs(20);
-/// How often a case's guest is restored when it does not come up.
+/// Maximum number of attempts to restore a case's guest.
 const RESTORES_MAX: u32 = 2;
-/// How many cases that failed may be played again: a fault of ours seldom fails as few, the machine's do.
+/// Maximum number of failed cases that are retried. Host overload fails only a few cases, whereas a
+/// bug usually fails more.
 const AGAIN_MAX: usize = 3;
-/// How often each of them has to hold then.
+/// Number of times that a retried case must pass.
 const AGAIN_TIMES: usize = 2;
 
-/// Everything that there is to play.
+/// All groups and cases.
 pub(crate) struct Suite {
     pub(crate) groups: BTreeMap<String, Group>,
     pub(crate) cases: Vec<Case>,
-    /// The full names of the cases that `--quick` plays.
+    /// The full names of the cases that `--quick` runs.
     quick: BTreeSet<String>,
 }
 
-/// What came of it.
+/// The results of a run.
 #[derive(Default)]
 pub(crate) struct Run {
     pub(crate) results: Vec<CaseResult>,
     pub(crate) remarks: Vec<String>,
 }
 
-/// A group's guest, saved when it was set up; one with a target beside it is booted each time.
+/// A group's prepared guest. Its state is saved after setup, unless it uses a host target and so
+/// must be booted for each case.
 struct Ready<'a> {
     machine: Machine,
     kernel: &'a Kernel,
@@ -58,7 +60,7 @@ struct Ready<'a> {
     saved: Option<PathBuf>,
 }
 
-/// A case to be played, and which time it is.
+/// A case to run, with its repetition number.
 struct Turn<'a> {
     case: &'a Case,
     time: u32,
@@ -74,9 +76,9 @@ impl Turn<'_> {
     }
 }
 
-/// Plays the cases that failed again, one at a time, when they are few: six emulated guests share two processors, and
-/// one of them may stand still for longer than any bound. A case that holds each time then counts as passed, and the
-/// report tells how it failed first. A case that got a wrong result is never played again.
+/// Retries the failed cases one at a time, if there are few. Six emulated guests may share two
+/// processors, so one can stall for longer than any timeout. A case that passes every retry counts
+/// as passed, and the report shows its first failure. A case with a wrong result is never retried.
 fn again_alone(played: &mut [CaseResult], play: impl Fn(&str) -> Option<CaseResult>) {
     let mut failed: Vec<&mut CaseResult> = played
         .iter_mut()
@@ -104,7 +106,7 @@ fn again_alone(played: &mut [CaseResult], play: impl Fn(&str) -> Option<CaseResu
 }
 
 impl Suite {
-    /// Reads every group and every case: a case is a file in the folder of its group.
+    /// Reads all groups and cases. Each case is a file in its group's directory.
     pub(crate) fn read(paths: &Paths) -> Result<Self> {
         let groups = Group::read_all(&paths.groups())?;
         let mut cases = Vec::new();
@@ -142,7 +144,7 @@ impl Suite {
         })
     }
 
-    /// The cases that these options play.
+    /// Returns the cases that the options select.
     pub(crate) fn select(&self, options: &Options) -> Vec<&Case> {
         self.cases
             .iter()
@@ -156,7 +158,7 @@ impl Suite {
             .collect()
     }
 
-    /// Plays.
+    /// Runs the selected cases.
     pub(crate) fn run(&self, options: &Options, paths: &Paths) -> Result<Run> {
         let selected = self.select(options);
         ensure!(
@@ -229,7 +231,7 @@ impl Suite {
         Ok(run)
     }
 
-    /// Kernels and archives: a machine for each archive, or why there is none of a kernel.
+    /// Builds the images. Returns them by name, along with the reason for each unavailable kernel.
     #[expect(clippy::type_complexity, reason = "two maps by the kernel's name")]
     fn prepare(
         &self,
@@ -266,7 +268,8 @@ impl Suite {
             };
             remarks.extend(tools.remarks.iter().chain(&kernel.remarks).cloned());
             remarks.push(format!("{name} is Linux {}", kernel.version));
-            // Of every group, also those that are not played now: equal images, whatever is played.
+            // Include the modules of unselected groups too, so that the image does not depend on
+            // the selection.
             let modules: Vec<String> = self
                 .groups
                 .values()
@@ -338,7 +341,8 @@ fn play_in_guest(
     Ok(())
 }
 
-/// A fresh guest; tried again when QEMU or the guest does not come up, which is said.
+/// Returns a fresh guest. Retries if QEMU or the guest fails to start, and records that in
+/// `result`.
 fn restore(
     group: &Group,
     ready: &Ready<'_>,
@@ -371,7 +375,7 @@ fn restore(
     unreachable!("the loop returns at the last attempt")
 }
 
-/// Boots, sets up and saves the guest of each group whose kernel there is.
+/// Boots, sets up and saves the guest of each group whose kernel is available.
 fn boot_all<'a>(
     groups: &[&Group],
     machines: &'a BTreeMap<String, (Kernel, Tools, PathBuf)>,
@@ -381,7 +385,7 @@ fn boot_all<'a>(
 ) -> Result<BTreeMap<String, Ready<'a>>> {
     let booted = in_parallel(jobs, groups, |group| {
         let (kernel, tools, archive) = machines.get(&group.image())?;
-        // The case's own takes its place when the state is restored.
+        // A placeholder, which the case's own disk replaces on restore.
         let disk = Disk::new(group, paths);
         let machine = Machine {
             vmlinux: kernel.vmlinux.clone(),
@@ -467,7 +471,7 @@ fn set_up(
     Ok(guest)
 }
 
-/// Every node that a case names is one of its group's, or `guest` for what belongs to none.
+/// Checks that each node in a case belongs to its group, or is `guest` or `outside`.
 fn check_nodes(case: &Case, group: &Group) -> Result<()> {
     for step in &case.steps {
         let node = match &step.act {
@@ -545,7 +549,7 @@ mod tests {
             }
             assert_eq!(name, "often");
             often.set(often.get() + 1);
-            // Once good, then bad again.
+            // Pass once, then fail again.
             Some(if often.get() == 1 {
                 ended(name, Verdict::Passed)
             } else {

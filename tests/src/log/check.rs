@@ -1,11 +1,11 @@
-//! Is every record that was said to be acknowledged still there?
+//! Verifies that every acknowledged record is still in the log.
 
 use crate::record::Seeds;
 use crate::{place, say};
 use anyhow::{Context as _, Result, ensure};
 use std::path::Path;
 
-/// Opens the log and compares it with what its owners said.
+/// Opens the log and compares it with its owners' output.
 pub(crate) fn check(log: &str, said: &Path) -> Result<()> {
     let said = std::fs::read_to_string(said).context("read what was said")?;
     let storage = place::open(log, false)?;
@@ -41,7 +41,8 @@ pub(crate) fn check(log: &str, said: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The ranges that owners whose logs stopped did not know; or which of them acknowledged one of these, or anything later.
+/// Returns the indeterminate LSN ranges of owners whose logs stopped. Fails if such an owner
+/// acknowledged a record in or after its range, or after stopping.
 fn stops(said: &str) -> Result<Vec<(u64, u64)>> {
     let mut stops = Vec::new();
     let mut highest = 0;
@@ -67,7 +68,7 @@ fn stops(said: &str) -> Result<Vec<(u64, u64)>> {
     Ok(stops)
 }
 
-/// `A LSN SEED`; a last line that was cut short is none.
+/// Parses `A LSN SEED`. Returns `None` for other lines, such as a truncated last line.
 fn parse(line: &str) -> Option<(u64, u64)> {
     numbers(line, "A ")
 }

@@ -1,18 +1,22 @@
-//! `lab-log`: an owner of a log that says what was acknowledged, and a check that all of it is still there.
+//! `lab-log`: a log writer that prints each acknowledged record, and a checker that verifies that
+//! none was lost.
 //!
 //! ```text
-//! lab-log write LOG      claims, appends from several threads, takes checkpoints; a line for each acknowledged record
-//! lab-log check LOG SAID opens the log, and looks that every record that was said to be acknowledged is there
+//! lab-log write LOG       claims the log, appends from several threads and takes checkpoints
+//! lab-log check LOG SAID  verifies the log against the writer's output in the file SAID
 //! ```
 //!
-//! LOG is a file, a block device or an iscsi:// URL.
+//! LOG is a file, a block device or an `iscsi://` URL.
 //!
-//! Whoever kills the writer (a signal, the machine, the disk) keeps its lines and asks the check.
+//! A test kills the writer (by a signal, or a machine or disk failure), saves its output, and runs
+//! the check.
 //!
-//! A record is a seed and bytes that follow from it, so that each can be judged alone. The checkpoint's state is the
-//! seeds of all records that it covers, so that nothing is ever forgotten by the check. An acknowledged record is a
-//! line `A LSN SEED`, written with one system call after the commit; the owner's first line is `epoch E`. An owner whose
-//! log has stopped says `S FROM TO`: the range that it does not know. Nothing from there on may be acknowledged by it.
+//! Each record is a seed followed by bytes derived from it, so it can be validated on its own. A
+//! checkpoint holds the seeds of all records that it covers, so those can still be checked.
+//!
+//! The writer first prints `epoch E`. After each commit it prints `A LSN SEED` with one system
+//! call. If its log stops, it prints the indeterminate range as `S FROM TO`, and must acknowledge
+//! nothing from FROM onwards.
 
 mod check;
 mod place;
@@ -43,9 +47,9 @@ fn main() -> ExitCode {
     }
 }
 
-/// Writes to stdout with one system call: a line is there whole, or not at all.
+/// Writes to stdout with one system call, so that a line is never partly written.
 fn say(line: &str) {
     use std::io::Write as _;
-    // Nobody reads any more: nothing that was said counts then.
+    // Ignore errors: without a reader, the output no longer matters.
     drop(std::io::stdout().lock().write_all(line.as_bytes()));
 }

@@ -1,4 +1,4 @@
-//! Where a log is: a file, a block device, or a unit that is reached past the kernel.
+//! Opens a log's storage: a file, a block device, or a unit accessed through user-space iSCSI.
 
 use anyhow::{Context as _, Result};
 use qlog::Storage;
@@ -8,10 +8,10 @@ use scsi::disk::Options;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The bound on each command to a unit: a guest under emulation is slow.
+/// Timeout for each SCSI command. Generous, because emulated guests are slow.
 const BOUND: Duration = Duration::from_secs(20);
 
-/// Opens it. The environment names the initiator, as it does for `qctl`.
+/// Opens the storage. As for `qctl`, the initiator name comes from the environment.
 pub(crate) fn open(log: &str, writes: bool) -> Result<Arc<dyn Storage>> {
     if !log.starts_with("iscsi:") {
         let storage = if writes {

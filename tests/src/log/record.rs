@@ -1,11 +1,11 @@
-//! Records that can be judged alone, and the state that stands for them.
+//! Self-validating records, and the checkpoint state that summarises them.
 
 use qlog::{Entry, Lsn, Replay};
 
-/// The longest record.
+/// Upper limit on the number of bytes after a record's seed.
 const BYTES_MAX: u64 = 900;
 
-/// The record of a seed.
+/// Builds the record for a seed.
 pub(crate) fn record(seed: u64) -> Vec<u8> {
     let mut bytes = seed.to_le_bytes().to_vec();
     let mut state = seed;
@@ -16,7 +16,7 @@ pub(crate) fn record(seed: u64) -> Vec<u8> {
     bytes
 }
 
-/// One step of a generator of 64 bits (splitmix).
+/// Advances a SplitMix64 generator by one step.
 pub(crate) const fn next(state: u64) -> u64 {
     let mixed = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -24,16 +24,16 @@ pub(crate) const fn next(state: u64) -> u64 {
     mixed ^ (mixed >> 31)
 }
 
-/// The seeds of all records of a log, in their order: that of LSN 1 first.
+/// The seeds of all records in a log, in order from LSN 1.
 #[derive(Default)]
 pub(crate) struct Seeds {
     pub(crate) seeds: Vec<u64>,
-    /// The first thing that is wrong.
+    /// The first inconsistency found.
     pub(crate) wrong: Option<String>,
 }
 
 impl Seeds {
-    /// The checkpoint that covers everything up to and with this record.
+    /// Returns the checkpoint state for all records up to and including `upto`.
     pub(crate) fn state(&self, upto: Lsn) -> Vec<u8> {
         let count = usize::try_from(upto.0).unwrap_or(usize::MAX);
         let covered = &self.seeds[..count.min(self.seeds.len())];

@@ -1,4 +1,4 @@
-//! The owner: it appends for as long as it is let.
+//! The log's owner, which appends until it is stopped.
 
 use crate::record::{Seeds, next, record};
 use crate::{place, say};
@@ -9,14 +9,14 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-/// Records after which a checkpoint is taken, also when there is room for more.
+/// Number of records between checkpoints, even if the log is not full.
 const CHECKPOINT_EVERY: u64 = 400;
 
-/// How it writes.
+/// The writer's options.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Options {
     threads: u32,
-    /// It ends after so many records.
+    /// Number of records after which the writer exits.
     count: u64,
     checkpoints: bool,
 }
@@ -50,7 +50,7 @@ impl Options {
 struct Writer {
     log: Log<Arc<dyn Storage>>,
     options: Options,
-    /// Records that were begun.
+    /// Number of appends started.
     begun: AtomicU64,
     known: Mutex<Known>,
 }
@@ -133,7 +133,7 @@ impl Writer {
         Ok(ticket.lsn)
     }
 
-    /// Takes a checkpoint, when there are at least so many records behind the last one.
+    /// Takes a checkpoint if at least `min_records` records follow the last one.
     fn checkpoint(&self, least: u64) -> Result<()> {
         let durable = self.log.position().durable.0 - 1;
         let (upto, state) = {
@@ -146,7 +146,7 @@ impl Writer {
             (Lsn(upto), known.seeds.state(Lsn(upto)))
         };
         match self.log.checkpoint(upto, &state) {
-            // Another thread's, of more records, was there first.
+            // Another thread has already written a later checkpoint.
             Ok(()) | Err(WriteError::Upto { .. }) => Ok(()),
             Err(error) => Err(error).context("take a checkpoint"),
         }

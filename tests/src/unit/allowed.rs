@@ -1,14 +1,14 @@
-//! Differences between the judging unit and ours that are allowed, each by a predicate.
+//! The allowed differences between the reference unit and ours, each defined by a predicate.
 //!
-//! An allowance that never fires fails the run: either the judge changed, or our unit learned it, and then the
-//! allowance would hide the next difference.
+//! An allowance that never matches fails the run. Either the reference has changed or our unit now
+//! emulates it, and the stale allowance could hide a new difference.
 
 use crate::both::Answer;
 use crate::operation::{Action, Operation};
 use scsi::logical_unit::Behaviour;
 use scsi::reservation::ReservationType;
 
-/// An operation that the two answered differently.
+/// An operation to which the two units responded differently.
 pub(crate) struct Apart<'a> {
     pub(crate) operation: &'a Operation,
     pub(crate) judge: &'a Answer,
@@ -18,14 +18,14 @@ pub(crate) struct Apart<'a> {
 /// An allowed difference.
 pub(crate) struct Allowed {
     pub(crate) name: &'static str,
-    /// Why it is right to allow it.
+    /// The justification for allowing the difference.
     pub(crate) reason: &'static str,
-    /// The shortest way to see it.
+    /// The shortest sequence that reproduces the difference.
     pub(crate) script: &'static str,
     pub(crate) applies: fn(&Apart<'_>) -> bool,
 }
 
-/// Those of a unit that behaves so.
+/// Returns the allowed differences for a behaviour.
 pub(crate) const fn of(behaviour: Behaviour) -> &'static [Allowed] {
     match behaviour {
         Behaviour::Lio => &LIO,

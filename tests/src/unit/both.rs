@@ -1,7 +1,8 @@
-//! The units side by side: a real one that judges, the unit in memory, and, on the wire, our target.
+//! The units under comparison: a real reference unit, the in-memory unit and, over iSCSI, our
+//! target.
 //!
-//! Every operation goes to all. What is compared: the status; key, code and qualifier of the sense data; and what
-//! came back, as far as it says something about reservations or is the medium's.
+//! Every operation goes to all of them. The comparison covers the status, the sense key, code and
+//! qualifier, and any returned reservation or medium data.
 
 use crate::operation::{Action, Operation, OutArguments};
 use crate::port::{Port, Raw, transport_id};
@@ -13,23 +14,23 @@ use scsi::wire::cdb::Cdb;
 use scsi::wire::sense::Sense;
 use scsi::wire::transport_id::TransportId;
 
-/// Three initiators, as the lab's groups make them.
+/// Number of initiators, as set up by the lab's groups.
 pub(crate) const NEXUSES: usize = 3;
 const INDEXES: [u8; NEXUSES] = [1, 2, 3];
 
-/// Blocks that the walk writes, and that begin as zeros.
+/// Number of blocks that the random walk writes. They start as zeros.
 pub(crate) const BLOCKS: u8 = 4;
 
 const GOOD: u8 = 0;
 const CHECK_CONDITION: u8 = 2;
 
-/// What one unit answered, in a form in which two answers can be equal.
+/// One unit's response, normalised for comparison.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Answer {
     pub(crate) status: u8,
-    /// Key, code, qualifier.
+    /// The sense key, code and qualifier.
     pub(crate) sense: Option<(u8, u8, u8)>,
-    /// What is compared of what came.
+    /// The part of the returned data that is compared.
     pub(crate) data: Vec<u8>,
 }
 
@@ -42,7 +43,7 @@ impl Answer {
         self.sense.is_some_and(|(key, _, _)| key == 6)
     }
 
-    /// Status and sense in a few characters.
+    /// Summarises the status and sense data.
     pub(crate) fn outcome(&self) -> String {
         match (self.status, self.sense) {
             (GOOD, _) => "GOOD".to_owned(),
@@ -52,7 +53,7 @@ impl Answer {
         }
     }
 
-    /// With its data, but for zeros at their end.
+    /// Formats the outcome and the data, without trailing zeros.
     pub(crate) fn to_line(&self) -> String {
         let end = self
             .data
@@ -67,18 +68,18 @@ impl Answer {
     }
 }
 
-/// A real unit behind three ways.
+/// A real unit, accessed through three ports.
 struct Real {
     ports: Vec<Port>,
-    /// Its PRGENERATION less that of the unit in memory: it counts from its own start, the unit in memory from the last
-    /// common one.
+    /// This unit's PRGENERATION minus the in-memory unit's. Only the latter restarts from zero when
+    /// the units start over.
     generation_ahead: u32,
 }
 
-/// The units.
+/// All units under comparison.
 pub(crate) struct Both {
     judge: Real,
-    /// Our target; none where the unit in memory itself is judged.
+    /// Our target, or `None` if the in-memory unit is compared directly.
     wire: Option<Real>,
     nexuses: Vec<Nexus>,
     config: Config,
@@ -86,17 +87,18 @@ pub(crate) struct Both {
     media: MemoryMedia,
 }
 
-/// What the units answered.
+/// Each unit's response to one operation.
 pub(crate) struct Answers {
     pub(crate) judge: Answer,
-    /// The unit in memory.
+    /// The in-memory unit's response.
     pub(crate) unit: Answer,
-    /// Our target.
+    /// Our target's response.
     pub(crate) wire: Option<Answer>,
 }
 
 impl Both {
-    /// The kernel's nodes, and the unit in memory beside them: as the lab makes LIO's, 64 MiB, three ports.
+    /// Pairs kernel device nodes with an in-memory unit that matches the lab's LIO unit: 64 MiB and
+    /// three ports.
     pub(crate) fn in_memory(nodes: &[String], initiators: &[TransportId]) -> Result<Self> {
         ensure!(nodes.len() == NEXUSES, "{NEXUSES} nodes are needed");
         let ports = nodes.iter().map(|node| Port::of_node(node));
@@ -116,7 +118,7 @@ impl Both {
         )
     }
 
-    /// Two targets on the wire, three sessions to each.
+    /// Opens three iSCSI sessions to each of two targets.
     pub(crate) fn on_the_wire(
         behaviour: Behaviour,
         judge: &str,
@@ -138,7 +140,7 @@ impl Both {
         Self::open(ports(judge)?, Some(ports(ours)?), nexuses.to_vec(), config)
     }
 
-    /// The unit in memory begins blank, so the others must be.
+    /// Assembles the units and clears them, to match the initially blank in-memory unit.
     fn open(
         judge: Vec<Port>,
         wire: Option<Vec<Port>>,
@@ -161,12 +163,12 @@ impl Both {
         Ok(both)
     }
 
-    /// The nexus as the unit knows it.
+    /// Returns the in-memory unit's nexus with this index.
     pub(crate) fn nexus(&self, index: usize) -> &Nexus {
         &self.nexuses[index]
     }
 
-    /// Performs an operation on all.
+    /// Performs an operation on all units.
     pub(crate) fn perform(&mut self, operation: &Operation) -> Result<Answers> {
         let judge = self.judge.perform(operation)?;
         let wire = match &mut self.wire {
@@ -200,12 +202,12 @@ impl Both {
         Ok(answer(operation, raw, 0))
     }
 
-    /// Brings all to a common blank state, after they came apart or at the start.
+    /// Resets all units to the same blank state, at the start or after a mismatch.
     pub(crate) fn start_over(&mut self) -> Result<()> {
         self.unit = LogicalUnit::new(self.config.clone());
         for index in 0..NEXUSES {
             let ready = Operation::plain(index, Action::TestUnitReady);
-            // Two, where a unit that is new says so twice.
+            // A new unit may report more than one attention.
             while self.on_unit(&ready)?.is_attention() {}
         }
         for zeros in zeroed() {
@@ -231,14 +233,14 @@ impl Real {
         Ok(answer(operation, raw, self.generation_ahead))
     }
 
-    /// Blank: nothing registered, nothing reserved, no attention, blocks of zeros.
+    /// Clears all registrations, reservations and attentions, and zeroes the blocks.
     fn start_over(&mut self, common_generation: u32) -> Result<()> {
         self.generation_ahead = 0;
         for index in 0..NEXUSES {
             self.until_no_attention(&Operation::plain(index, Action::Release6))?;
         }
-        // Whatever the nexuses have: by its own word, in either way that it may have been registered; what is left
-        // by CLEAR.
+        // Unregister and re-register each nexus, with and without ALL_TG_PT since either may have
+        // been used. Then CLEAR removes the rest.
         for index in 0..NEXUSES {
             for (new, flags) in [(0, 0), (0, 4), (LAST_KEY, 0), (LAST_KEY, 4)] {
                 let mut register = Operation::register_ignore(index, new);
@@ -271,7 +273,7 @@ impl Real {
     }
 
     fn until_no_attention(&mut self, operation: &Operation) -> Result<Answer> {
-        // More than a nexus queues.
+        // The limit exceeds the number of attentions that a nexus can queue.
         for _ in 0..64 {
             let answer = self.perform(operation)?;
             if !answer.is_attention() {
@@ -282,10 +284,10 @@ impl Real {
     }
 }
 
-/// A key that the walk does not draw.
+/// A key for clean-up, which the random walk never uses.
 const LAST_KEY: u64 = 0xFE;
 
-/// Every reset is done.
+/// The response recorded for every reset.
 const RESET: Answer = Answer {
     status: GOOD,
     sense: None,
@@ -306,7 +308,7 @@ fn generation(answer: &Answer) -> u32 {
     bytes.map_or(0, u32::from_be_bytes)
 }
 
-/// Keeps of an answer what can be compared.
+/// Reduces a raw response to its comparable parts.
 fn answer(operation: &Operation, raw: Raw, generation_ahead: u32) -> Answer {
     let Raw {
         status,

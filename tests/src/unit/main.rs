@@ -1,14 +1,17 @@
-//! Our logical unit beside a real one: in memory beside the kernel's target, or on the wire beside a target.
+//! Differential test of our logical unit against a real one, either in memory or over iSCSI.
 //!
 //! ```text
-//!   lab-unit NODE=TRANSPORTID ×3              LIO behind three nodes        beside the unit in memory
-//!   lab-unit --behaviour B --judge URL        tgt, or LIO's iSCSI target    beside `qctl target serve` of behaviour B,
-//!            --ours URL                                                     and that beside the unit in memory
+//!   lab-unit NODE=TRANSPORTID ×3
+//!       compares LIO, through three device nodes, with the in-memory unit
+//!   lab-unit --behaviour B --judge URL --ours URL
+//!       compares tgt or LIO's iSCSI target with `qctl target serve` of behaviour B,
+//!       and the latter with the in-memory unit
 //! ```
 //!
-//! Random operations of three nexuses go to all, and every answer is compared: status, sense, registrations, holder,
-//! generation, blocks. The walk is steered to the (action, situation) that was seen least, until each was seen often
-//! enough. Ends with the matrix, the allowed differences, and 0 only when nothing else differed.
+//! Random operations from three nexuses go to all units, and every response is compared: status,
+//! sense, registrations, holder, generation and blocks. The walk steers towards the least covered
+//! (action, situation) pair until each has the minimum coverage. The program prints the coverage
+//! matrix and the allowed differences, and exits with 0 only if nothing else differed.
 
 mod allowed;
 mod both;
@@ -29,9 +32,9 @@ use situation::{Matrix, Situation};
 use std::collections::{BTreeMap, VecDeque};
 use std::process::ExitCode;
 
-/// How many differences are told before the run ends early.
+/// Number of distinct differences after which the run stops early.
 const TOLD_MAX: usize = 40;
-/// How many operations before a difference are told with it.
+/// Number of preceding operations that are reported with a difference.
 const HISTORY: usize = 8;
 
 const USAGE: &str = "lab-unit --operations N --minimum N --seed N  NODE=TRANSPORTID NODE=TRANSPORTID NODE=TRANSPORTID
@@ -49,7 +52,7 @@ struct Options {
 }
 
 impl Options {
-    /// What cannot be done to this judge, and why.
+    /// Returns the action that the reference unit cannot handle, with the reason.
     const fn left_out(&self) -> Option<(Action, &'static str)> {
         match (self.behaviour, &self.judge) {
             (Behaviour::Tgt, _) => Some((
@@ -62,7 +65,7 @@ impl Options {
     }
 }
 
-/// The run so far.
+/// The state of a run.
 struct Run {
     both: Both,
     allowances: &'static [Allowed],
@@ -70,7 +73,7 @@ struct Run {
     matrix: Matrix,
     performed: u64,
     allowed: BTreeMap<&'static str, u64>,
-    /// Told once for each action and each pair of outcomes.
+    /// The count and first occurrence of each difference, by action and pair of outcomes.
     differences: BTreeMap<String, (u64, String)>,
     history: VecDeque<String>,
 }
@@ -152,7 +155,7 @@ impl Run {
         Both::in_memory(&nodes.collect::<Vec<_>>(), &initiators)
     }
 
-    /// Goes to a situation, does what was done least there, and wanders on from it.
+    /// Sets up a situation, performs its least covered action, then takes a few random steps.
     fn round(&mut self) -> Result<()> {
         let (action, situation, nexus) = walk::goal(&self.matrix, &mut self.random);
         if !self.go_to(situation, nexus)? {
@@ -176,8 +179,9 @@ impl Run {
         self.list_ports().map(drop)
     }
 
-    /// SPEC_I_PT, whose list may name its sender, or a port twice: what is registered then, and what is left when one of them
-    /// unregisters. From a blank unit and back, for a registration that is there twice is met nowhere else.
+    /// Tests SPEC_I_PT with a list that may name the sender or repeat a port. Compares the state
+    /// after registering, and after one port unregisters. Starts and ends blank, because the rest
+    /// of the walk never encounters duplicate registrations.
     fn list_ports(&mut self) -> Result<bool> {
         let nexus = self.random.below(NEXUSES);
         let named: Vec<usize> = (0..=self.random.below(3))
@@ -201,7 +205,7 @@ impl Run {
         self.make_blank()
     }
 
-    /// Both units into a situation; false when they came apart on the way.
+    /// Brings all units into a situation. Returns `false` on a mismatch.
     fn go_to(&mut self, situation: Situation, nexus: usize) -> Result<bool> {
         if situation::of(&self.both, nexus) == situation {
             return Ok(true);
@@ -219,14 +223,15 @@ impl Run {
             "the way to {situation:?} of nexus {nexus} led to {:?}",
             situation::of(&self.both, nexus)
         );
-        // Now and then what this left behind stays for the next operation to meet.
+        // Occasionally leave the attentions pending for the next operation.
         if self.random.percent(85) {
             return self.drain();
         }
         Ok(true)
     }
 
-    /// Nothing registered, nothing reserved, no attention waiting: by ordinary commands, compared like all others.
+    /// Clears all registrations, reservations and attentions, with ordinary commands that are also
+    /// compared.
     fn make_blank(&mut self) -> Result<bool> {
         if !self.drain()? {
             return Ok(false);
@@ -252,7 +257,8 @@ impl Run {
         self.drain()
     }
 
-    /// Takes every waiting attention away: by TEST UNIT READY, for REQUEST SENSE may meet a conflict and leave them.
+    /// Drains all pending attentions. Uses TEST UNIT READY, because REQUEST SENSE may conflict and
+    /// leave them pending.
     fn drain(&mut self) -> Result<bool> {
         for nexus in 0..NEXUSES {
             while !self.both.unit.attentions(self.both.nexus(nexus)).is_empty() {
@@ -264,14 +270,14 @@ impl Run {
         Ok(true)
     }
 
-    /// Compares what both say of the reservations.
+    /// Compares the reservation state that the units report.
     fn look(&mut self) -> Result<bool> {
         let nexus = self.random.below(NEXUSES);
         Ok(self.step(&Operation::plain(nexus, Action::ReadFullStatus))?
             && self.step(&Operation::plain(nexus, Action::ReadReservation))?)
     }
 
-    /// Performs one operation on both and compares; false when the answers differ, and then both begin anew.
+    /// Performs one operation on all units. On a mismatch, resets them and returns `false`.
     fn step(&mut self, operation: &Operation) -> Result<bool> {
         let situation = situation::of(&self.both, operation.nexus);
         self.matrix.count(operation.action, situation);
@@ -313,7 +319,7 @@ impl Run {
         Ok(false)
     }
 
-    /// Notes a difference that nothing allows.
+    /// Records a difference that no allowance covers.
     fn differ(&mut self, one: &str, other: &str, apart: &Apart<'_>, situation: Situation) {
         let history: Vec<&str> = self.history.iter().map(String::as_str).collect();
         let first = format!(
@@ -362,7 +368,7 @@ fn options() -> Result<Options> {
                 options.behaviour = Behaviour::from_name(&value()?).context(USAGE)?;
             }
             "--judge" => options.judge = Some(value()?),
-            // CRC32C over every header and every data segment, or no session.
+            // Require CRC32C on every header and data segment.
             "--digests" => options.digests = DigestWish::Required,
             "--ours" => options.ours = Some(value()?),
             _ => match argument.split_once('=') {

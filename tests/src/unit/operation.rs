@@ -1,6 +1,6 @@
-//! One operation: who sends which bytes.
+//! An operation: a command's bytes, and the nexus that sends them.
 
-/// What is done. The names are those of the matrix that is printed.
+/// The kind of operation. The variant names label the rows of the printed matrix.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Action {
     TestUnitReady,
@@ -102,7 +102,8 @@ impl Action {
         })
     }
 
-    /// How many of the bytes that come are compared: identities differ and say nothing here.
+    /// Returns how many response bytes are compared. Identity data always differs, so it is
+    /// excluded.
     pub(crate) const fn compared_bytes(self) -> usize {
         match self {
             Self::ReadKeys
@@ -137,7 +138,7 @@ impl Action {
         }
     }
 
-    /// Do the first four bytes of its answer count what happened to the registrations?
+    /// Returns whether the response starts with the four-byte PRGENERATION.
     pub(crate) const fn tells_generation(self) -> bool {
         matches!(
             self,
@@ -145,7 +146,7 @@ impl Action {
         )
     }
 
-    /// Does it take keys and a type?
+    /// Returns whether the action is a PERSISTENT RESERVE OUT, which takes keys and a type.
     pub(crate) const fn is_persistent_out(self) -> bool {
         self.out_action().is_some()
     }
@@ -158,11 +159,11 @@ pub(crate) struct Operation {
     pub(crate) action: Action,
     pub(crate) cdb: Vec<u8>,
     pub(crate) data_out: Vec<u8>,
-    /// Bytes that there is room for.
+    /// The size of the data-in buffer in bytes.
     pub(crate) data_in: usize,
 }
 
-/// What a PERSISTENT RESERVE OUT says.
+/// The arguments of a PERSISTENT RESERVE OUT.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct OutArguments {
     pub(crate) key: u64,
@@ -174,7 +175,7 @@ pub(crate) struct OutArguments {
 }
 
 impl Operation {
-    /// An action with nothing to choose; for PERSISTENT RESERVE OUT see [`Self::out`].
+    /// Builds an operation with default arguments. For PERSISTENT RESERVE OUT, see [`Self::out`].
     pub(crate) fn plain(nexus: usize, action: Action) -> Self {
         let (cdb, data_out, data_in): (Vec<u8>, Vec<u8>, usize) = match action {
             Action::TestUnitReady => (vec![0; 6], vec![], 0),
@@ -255,7 +256,7 @@ impl Operation {
         self.cdb[5..9].copy_from_slice(&length.to_be_bytes());
     }
 
-    /// In one line, as `sg_raw` would be told.
+    /// Formats the operation as one line, with the bytes as `sg_raw` takes them.
     pub(crate) fn to_line(&self) -> String {
         let hex = |bytes: &[u8]| {
             let words: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();

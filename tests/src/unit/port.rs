@@ -1,4 +1,5 @@
-//! One initiator's way to a real unit: a node of the kernel, or an iSCSI session of our own initiator.
+//! One initiator's connection to a real unit: a kernel device node, or a session of our iSCSI
+//! initiator.
 
 use crate::operation::Operation;
 use ::tests::bare_ioctl;
@@ -15,25 +16,25 @@ use std::fs::{File, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::time::Duration;
 
-/// Nothing that is sent here takes a hundredth of it.
+/// Command timeout, over a hundred times longer than any command here takes.
 const BOUND: Duration = Duration::from_secs(30);
 
-/// A way.
+/// A connection to a real unit.
 pub(crate) enum Port {
     Node(File),
     Session(IscsiDevice),
 }
 
-/// What came back.
+/// A raw response.
 pub(crate) struct Raw {
     pub(crate) status: u8,
     pub(crate) sense: Option<Sense>,
-    /// As long as there was room for it; zeros where nothing came.
+    /// The whole data-in buffer, with zeros after the received bytes.
     pub(crate) came: Vec<u8>,
 }
 
 impl Port {
-    /// A device node.
+    /// Opens a device node.
     pub(crate) fn of_node(node: &str) -> Result<Self> {
         let file = OpenOptions::new()
             .read(true)
@@ -44,7 +45,7 @@ impl Port {
         Ok(Self::Node(file))
     }
 
-    /// A session to this URL, by the so-many-th of our initiators.
+    /// Logs in to `url` as the initiator with this index.
     pub(crate) fn of_url(url: &str, index: u8, digests: DigestWish) -> Result<Self> {
         let url = Url::parse(url).map_err(|why| anyhow!("{url}: {why}"))?;
         let options = Options {
@@ -63,7 +64,7 @@ impl Port {
         Ok(Self::Session(IscsiDevice::connect(options, BOUND)?))
     }
 
-    /// Sends it.
+    /// Sends the operation's command.
     pub(crate) fn execute(&mut self, operation: &Operation) -> Result<Raw> {
         let mut came = vec![0; operation.data_in];
         match self {
@@ -107,7 +108,7 @@ impl Port {
         }
     }
 
-    /// LUN RESET.
+    /// Sends a LUN RESET.
     pub(crate) fn reset(&mut self) -> Result<()> {
         match self {
             Self::Node(file) => bare_ioctl::reset_unit(file).context("reset"),
@@ -118,7 +119,7 @@ impl Port {
     }
 }
 
-/// The TransportID of the so-many-th of our initiators.
+/// Returns the TransportID of the initiator with this index.
 pub(crate) fn transport_id(index: u8) -> TransportId {
     TransportId::Iscsi {
         name: initiator_name(index),

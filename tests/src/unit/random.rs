@@ -1,4 +1,4 @@
-//! Numbers from a seed: the same seed, the same run (splitmix64).
+//! A seeded SplitMix64 generator, which makes runs reproducible.
 
 pub(crate) struct Random(u64);
 
@@ -15,18 +15,18 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// Less than `bound`, which is small: the bias is nobody's concern.
+    /// Returns a number below `bound`. Bounds are small, so the modulo bias is negligible.
     pub(crate) fn below(&mut self, bound: usize) -> usize {
         let bound = u64::try_from(bound).unwrap_or(u64::MAX).max(1);
         usize::try_from(self.next() % bound).unwrap_or(0)
     }
 
-    /// True so often of a hundred times.
+    /// Returns `true` with a probability of `chance` percent.
     pub(crate) fn percent(&mut self, chance: usize) -> bool {
         self.below(100) < chance
     }
 
-    /// One of them.
+    /// Returns a random item.
     pub(crate) fn of<'a, T>(&mut self, items: &'a [T]) -> &'a T {
         &items[self.below(items.len())]
     }

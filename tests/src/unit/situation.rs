@@ -1,4 +1,4 @@
-//! In which situation an operation met the disk: what is in force, and what its sender is to that.
+//! The situation in which an operation runs: the current reservation, and the sender's role in it.
 
 use crate::both::{Both, NEXUSES};
 use crate::operation::Action;
@@ -6,7 +6,7 @@ use scsi::reservation::ReservationType;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// What is in force.
+/// The kind of reservation in force.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Force {
     Nothing,
@@ -14,7 +14,7 @@ pub(crate) enum Force {
     Persistent(ReservationType),
 }
 
-/// What the sender is to it.
+/// The sender's role in the reservation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Role {
     Holder,
@@ -25,8 +25,8 @@ pub(crate) enum Role {
 /// A column of the matrix.
 pub(crate) type Situation = (Force, Role);
 
-/// Every situation that there can be: under an all registrants type every registrant is a holder, and SPC-2 knows
-/// no registrants.
+/// Returns every possible situation. All Registrants types have no non-holding registrants, and
+/// SPC-2 has no registrants at all.
 pub(crate) fn all() -> Vec<Situation> {
     let mut all = vec![
         (Force::Nothing, Role::Registrant),
@@ -53,7 +53,7 @@ pub(crate) const fn is_shared(kind: ReservationType) -> bool {
     )
 }
 
-/// The situation of a nexus now.
+/// Returns a nexus's current situation.
 pub(crate) fn of(both: &Both, nexus: usize) -> Situation {
     let unit = &both.unit;
     let name = both.nexus(nexus);
@@ -86,7 +86,7 @@ pub(crate) struct Matrix {
 }
 
 impl Matrix {
-    /// Of these actions.
+    /// Creates an empty matrix for these actions.
     pub(crate) const fn new(actions: Vec<Action>) -> Self {
         Self {
             actions,
@@ -94,7 +94,7 @@ impl Matrix {
         }
     }
 
-    /// The rows.
+    /// Returns the actions, one per row.
     pub(crate) fn actions(&self) -> &[Action] {
         &self.actions
     }
@@ -107,7 +107,7 @@ impl Matrix {
         self.seen.get(&(action, situation)).copied().unwrap_or(0)
     }
 
-    /// The cells that were seen least, so that the next step can go there.
+    /// Returns the lowest count and the cells that have it, as targets for the next step.
     pub(crate) fn least(&self) -> (u32, Vec<(Action, Situation)>) {
         let mut least = u32::MAX;
         let mut cells = Vec::new();
@@ -126,7 +126,7 @@ impl Matrix {
         (least, cells)
     }
 
-    /// As a table: a row for each action, a column for each situation.
+    /// Formats the matrix, with a row per action and a column per situation.
     pub(crate) fn to_table(&self) -> String {
         let mut table = format!("{:<20}", "action");
         for (force, role) in all() {

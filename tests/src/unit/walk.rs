@@ -1,4 +1,4 @@
-//! Which operation comes next: a random walk that is steered to where it has been least.
+//! Chooses the next operation, in a random walk that favours the least covered cases.
 #![expect(
     clippy::wildcard_enum_match_arm,
     reason = "most actions have nothing to choose"
@@ -10,13 +10,13 @@ use crate::random::Random;
 use crate::situation::{Force, Matrix, Role, Situation};
 use scsi::reservation::{NexusId, ReservationType};
 
-/// Keys of the three nexuses, and some that nobody has.
+/// The keys of the three nexuses, an unassigned key, and zero.
 const KEYS: [u64; 5] = [0xA1, 0xB2, 0xC3, 0xD4, 0];
 
-/// In byte 20 of a list: other initiator ports are registered too.
+/// The flag in byte 20 of a parameter list that registers additional initiator ports.
 const SPEC_I_PT: u8 = 8;
 
-/// Draws an operation of this action with arguments that are mostly, not always, right.
+/// Draws an operation of this action, with arguments that are usually valid.
 pub(crate) fn draw(both: &Both, nexus: usize, action: Action, random: &mut Random) -> Operation {
     if action.is_persistent_out() {
         return draw_out(both, nexus, action, random);
@@ -27,7 +27,7 @@ pub(crate) fn draw(both: &Both, nexus: usize, action: Action, random: &mut Rando
         Action::Read10 | Action::Write10 => operation.cdb[5] = block,
         Action::CompareAndWrite => {
             operation.cdb[9] = block;
-            // Half of what is compared with is what was last written there, with luck.
+            // Guess the block's contents for the compare half, so that it sometimes matches.
             let guess = u8::try_from(random.below(3)).unwrap_or(0);
             operation.data_out[..512].fill(guess);
         }
@@ -35,7 +35,7 @@ pub(crate) fn draw(both: &Both, nexus: usize, action: Action, random: &mut Rando
         Action::ReadKeys | Action::ReadReservation | Action::ReadFullStatus
             if random.percent(20) =>
         {
-            // Allocation lengths that cut the answer, in steps of a key.
+            // Allocation lengths that truncate the response, in steps of one key.
             let length = 8 + 8 * random.below(8);
             operation.cdb[7] = 0;
             operation.cdb[8] = u8::try_from(length).unwrap_or(u8::MAX);
@@ -63,7 +63,7 @@ fn draw_out(both: &Both, nexus: usize, action: Action, random: &mut Random) -> O
         Some(held) if random.percent(60) => held.kind,
         _ => *random.of(&ReservationType::ALL),
     };
-    // Units differ most in what PREEMPT makes of them.
+    // Units differ most in how PREEMPT handles an invalid scope or type.
     let odd = if matches!(action, Action::Preempt | Action::PreemptAndAbort) {
         8
     } else {
@@ -77,7 +77,7 @@ fn draw_out(both: &Both, nexus: usize, action: Action, random: &mut Random) -> O
         kind.scsi_code()
     };
     let service_action_key = match action {
-        // Mostly one's own key of this place, sometimes none.
+        // Usually register the nexus's assigned key.
         Action::Register | Action::RegisterIgnore if random.percent(75) => KEYS[nexus],
         Action::Preempt | Action::PreemptAndAbort if random.percent(70) => {
             key_of(both, random.below(NEXUSES)).unwrap_or(0xD4)
@@ -163,7 +163,7 @@ pub(crate) fn key_of(both: &Both, nexus: usize) -> Option<u64> {
         .map(|entry| entry.key.get())
 }
 
-/// The action and situation to go to next, and a nexus to be in it.
+/// Picks the next action, situation and nexus to cover.
 pub(crate) fn goal(matrix: &Matrix, random: &mut Random) -> (Action, Situation, usize) {
     let (_, cells) = matrix.least();
     let &(action, situation) = random.of(&cells);

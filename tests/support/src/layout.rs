@@ -1,10 +1,10 @@
-//! The manifests turn off Cargo's search for tests, and targets that have none. These checks
-//! find tests that would never run because of that.
+//! The manifests disable Cargo's test discovery, and testing of targets without tests. These checks
+//! find tests that would never run as a result.
 
 use std::fs::{read_dir, read_to_string};
 use std::path::{Path, PathBuf};
 
-/// The folder and the manifest of every member of the workspace.
+/// Returns the directory and manifest of every workspace member.
 fn members() -> Vec<(PathBuf, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let workspace = read_to_string(root.join("Cargo.toml")).unwrap();

@@ -1,5 +1,5 @@
-//! What the tests of every crate share. `.ci/tests` reads the marks that are printed here, and
-//! `docs/testing.md` describes the variables.
+//! Test helpers shared by all crates. `.ci/tests` reads the markers printed here, and
+//! `docs/testing.md` describes the environment variables.
 
 #[cfg(test)]
 mod layout;
@@ -9,11 +9,11 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::Command;
 
-/// Begins the message of a failure that only says that something did not happen in time. A busy
-/// machine can cause such a failure, so `.ci/tests` may repeat the test. It repeats no other.
+/// Message prefix for a failure that is only a timeout. A busy machine can cause one, so
+/// `.ci/tests` may retry the test. No other failure is retried.
 pub const NO_PROGRESS: &str = "NO PROGRESS";
 
-/// Begins the message of a failed safety check. Nothing repeats a test that has printed it.
+/// Message prefix for a failed safety check. A test that prints it is never retried.
 pub const SAFETY_VIOLATION: &str = "SAFETY VIOLATION";
 
 /// Like `assert!`, for a condition that must hold however slow the machine is.
@@ -111,7 +111,8 @@ pub fn lock_for_mount_namespace() -> File {
     file
 }
 
-/// Every user can lock this crate's source folder, and that leaves no file behind.
+/// Opens this crate's source directory as the lock. Any user can lock it, and it leaves no file
+/// behind.
 fn mount_lock() -> File {
     File::open(env!("CARGO_MANIFEST_DIR")).expect("the source folder is readable")
 }

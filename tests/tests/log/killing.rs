@@ -1,11 +1,11 @@
-//! Everything that can be killed is, while an owner writes.
+//! Kills the log's owner, or breaks its file system, while the owner writes.
 
 use crate::kills;
 use crate::owner::Story;
 use crate::volume::{Kind, Volume, folder, run};
 use std::time::Duration;
 
-/// A volume, or why the test cannot be had here.
+/// Creates a volume, or skips the test if that is impossible here.
 macro_rules! volume_or_skip {
     ($kind:expr) => {
         match Volume::new($kind) {
@@ -18,7 +18,7 @@ macro_rules! volume_or_skip {
     };
 }
 
-/// Kills owner after owner; each time everything acknowledged so far must be there.
+/// Kills one owner after another, and checks each time that no acknowledged record is lost.
 fn kill_owners(story: &Story, times: u32) {
     for kill in 0..times {
         let owner = story.owner();
@@ -74,14 +74,14 @@ fn owners_killed_on_ntfs() {
     );
 }
 
-/// A log has all its room from the beginning: a full file system is nothing to it.
+/// Checks that a full file system does not affect the log, whose space is preallocated.
 fn goes_on_when_full(kind: Kind) {
     let volume = volume_or_skip!(kind);
     let story = Story::new(volume.root().join("q"), volume.elsewhere());
     let owner = story.owner();
     story.more(50);
     volume.fill();
-    // More than the ring holds: checkpoints are taken too.
+    // Write more than the ring holds, to force checkpoints.
     story.more(3000);
     owner.kill();
     story.check();
@@ -105,7 +105,8 @@ fn ext4_turns_read_only_under_load() {
     for _ in 0..3 {
         let mut owner = story.owner();
         story.more(50);
-        // The plain `remount,ro` is refused while files are open for writing; this is what an error of the disk does.
+        // `remount,ro` fails while files are open for writing. `abort` has the same effect as a
+        // disk error.
         run("mount", &["-o", "remount,abort", &root]).unwrap();
         let status = owner.end();
         assert_eq!(status.code(), Some(1), "{}", story.tail());

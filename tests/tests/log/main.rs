@@ -1,8 +1,9 @@
-//! The log on the real world's disks: owners that are killed, file systems that fill up, turn read-only or die.
+//! Tests the log on real file systems: owners are killed, and file systems fill up, turn read-only
+//! or fail.
 //!
-//! The owner and the check are `lab-log` (tests/src/log): the parent here keeps what the owner said to be
-//! acknowledged, kills it, or its file system, and asks the check.
-//! A test that lacks root or a program reports that it was skipped.
+//! `lab-log` (tests/src/log) is both the owner and the checker. Each test records the owner's
+//! acknowledgements, kills the owner or its file system, and runs the check. A test that lacks root
+//! or a required program reports that it was skipped.
 
 #![expect(
     clippy::unwrap_used,
@@ -14,7 +15,7 @@ mod killing;
 mod owner;
 mod volume;
 
-/// How often an owner is killed on each file system. `LOG_KILLS` says another number.
+/// Returns the number of kills per file system, which `LOG_KILLS` overrides.
 fn kills() -> u32 {
     let wanted = std::env::var("LOG_KILLS").ok();
     wanted.and_then(|count| count.parse().ok()).unwrap_or(8)

@@ -1,4 +1,4 @@
-//! An owner of a log as a process, and what it said.
+//! Runs a log's owner as a process, and records its output.
 
 use qlog::storage::FileStorage;
 use qlog::{Cluster, Format};
@@ -8,10 +8,10 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 const REGION: u64 = 4 << 20;
-/// A loaded machine needs seconds for what is milliseconds elsewhere.
+/// A generous timeout, because a loaded machine can take seconds instead of milliseconds.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A log and everything that its owners have said.
+/// A log, and the output of all its owners.
 pub(crate) struct Story {
     pub(crate) log: PathBuf,
     said: PathBuf,
@@ -23,7 +23,7 @@ pub(crate) struct Running {
 }
 
 impl Story {
-    /// A new log; what is said of it is kept elsewhere.
+    /// Creates a log. The owners' output is stored in `output_dir`.
     pub(crate) fn new(log: PathBuf, elsewhere: &Path) -> Self {
         let storage = FileStorage::create(&log, REGION).unwrap();
         let format = Format::for_region(REGION, 4096).unwrap();
@@ -34,7 +34,7 @@ impl Story {
         }
     }
 
-    /// An owner that says what it has acknowledged.
+    /// Starts an owner that prints its acknowledgements.
     pub(crate) fn owner(&self) -> Running {
         let said: File = OpenOptions::new()
             .create(true)
@@ -51,7 +51,7 @@ impl Story {
         Running { child }
     }
 
-    /// Says something in an owner's name.
+    /// Appends a forged line to the owners' output.
     pub(crate) fn claim_that(&self, line: &str) {
         let text = self.text() + line;
         std::fs::write(&self.said, text).unwrap();
@@ -69,7 +69,7 @@ impl Story {
             .count()
     }
 
-    /// Waits for so many more.
+    /// Waits for `count` more acknowledgements.
     pub(crate) fn more(&self, count: usize) {
         let wanted = self.acknowledged() + count;
         let deadline = Instant::now() + PATIENCE;
@@ -83,14 +83,14 @@ impl Story {
         }
     }
 
-    /// The last lines.
+    /// Returns the last lines of the owners' output.
     pub(crate) fn tail(&self) -> String {
         let text = self.text();
         let lines: Vec<&str> = text.lines().collect();
         lines[lines.len().saturating_sub(4)..].join("\n")
     }
 
-    /// Panics unless everything that was acknowledged is there; what the check says.
+    /// Runs the checker and returns its output. Panics if an acknowledged record is missing.
     pub(crate) fn check(&self) -> String {
         let output = Command::new(env!("CARGO_BIN_EXE_lab-log"))
             .arg("check")
@@ -104,13 +104,13 @@ impl Story {
 }
 
 impl Running {
-    /// SIGKILL.
+    /// Kills the owner with SIGKILL.
     pub(crate) fn kill(mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
 
-    /// Its own end.
+    /// Waits for the owner to exit on its own.
     pub(crate) fn end(&mut self) -> ExitStatus {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -125,7 +125,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // Gone already is as good.
+        // The process may have exited already.
         drop(self.child.kill());
         drop(self.child.wait());
     }

@@ -1,26 +1,26 @@
-//! A file system on a loop device, gone with the test.
+//! A temporary file system on a loop device.
 
 use nix::sched::{CloneFlags, unshare};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Which.
+/// The file system type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     Ext4,
-    /// By ntfs-3g, a process in user space.
+    /// NTFS, served by the user-space process ntfs-3g.
     Ntfs,
 }
 
-/// A folder of a test's own, and in it a mounted file system.
+/// A file system mounted inside a per-test directory.
 pub(crate) struct Volume {
     folder: PathBuf,
     node: String,
     kind: Kind,
 }
 
-/// Runs a program to its end.
+/// Runs a program to completion.
 pub(crate) fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(program)
         .args(arguments)
@@ -33,7 +33,7 @@ pub(crate) fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
     Err(format!("{program} {}: {said}", arguments.join(" ")))
 }
 
-/// A folder for one test.
+/// Creates a directory for one test.
 pub(crate) fn folder() -> PathBuf {
     static NUMBER: AtomicU32 = AtomicU32::new(0);
     let number = NUMBER.fetch_add(1, Ordering::Relaxed);
@@ -44,7 +44,7 @@ pub(crate) fn folder() -> PathBuf {
 }
 
 impl Volume {
-    /// Makes and mounts one, which only this thread and its children see.
+    /// Creates and mounts a volume that only this thread and its children can see.
     pub(crate) fn new(kind: Kind) -> Result<Self, String> {
         if !nix::unistd::geteuid().is_root() {
             return Err("a loop device and a mount need root".to_owned());
@@ -77,12 +77,12 @@ impl Volume {
         Ok(volume)
     }
 
-    /// Where it is mounted.
+    /// Returns the mount point.
     pub(crate) fn root(&self) -> PathBuf {
         self.folder.join("root")
     }
 
-    /// A folder that is not on it.
+    /// Returns a directory outside the volume.
     pub(crate) fn elsewhere(&self) -> &Path {
         &self.folder
     }
@@ -100,7 +100,7 @@ impl Volume {
         run("umount", &[&self.root().display().to_string()]).map(|_| ())
     }
 
-    /// Fills it to the last block.
+    /// Fills the volume completely.
     pub(crate) fn fill(&self) {
         let block = vec![0x5a; 1 << 16];
         let mut file = std::fs::File::create(self.root().join("rest")).unwrap();
@@ -112,9 +112,9 @@ impl Volume {
         );
     }
 
-    /// Ends the process that serves it, where there is one.
+    /// Kills the ntfs-3g process that serves the volume.
     pub(crate) fn kill_server(&self) -> Result<(), String> {
-        // By its arguments: the device is this test's own.
+        // Match on the device argument, which is unique to this test.
         for entry in std::fs::read_dir("/proc").map_err(|error| error.to_string())? {
             let Ok(entry) = entry else { continue };
             let line = std::fs::read(entry.path().join("cmdline")).unwrap_or_default();
@@ -136,7 +136,7 @@ impl Volume {
 
 impl Drop for Volume {
     fn drop(&mut self) {
-        // Whatever of it is there.
+        // Ignore errors, since the setup may be incomplete.
         drop(run("umount", &["-l", &self.root().display().to_string()]));
         drop(run("losetup", &["--detach", &self.node]));
         drop(std::fs::remove_dir_all(&self.folder));

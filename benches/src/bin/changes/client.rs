@@ -1,4 +1,4 @@
-//! One connection that carries one HTTP request after the other.
+//! An HTTP client that sends sequential requests over one connection.
 
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -8,17 +8,17 @@ pub(crate) trait Stream: Read + Write + AsFd {}
 
 impl<T: Read + Write + AsFd> Stream for T {}
 
-/// Asks for one change after the other.
+/// A client that requests one change at a time.
 pub(crate) struct Client {
     stream: Box<dyn Stream>,
     path: &'static str,
-    /// Makes the body of a request that sets these keys.
+    /// Builds the body of a request that sets the given keys.
     body: fn(&[(String, String)]) -> String,
-    /// What has come of the answer.
+    /// The part of the response received so far.
     answer: Vec<u8>,
 }
 
-/// One read takes so much: an answer is shorter.
+/// Size of the read buffer, which is larger than a response.
 const READ_BYTES: usize = 4096;
 
 impl Client {
@@ -35,14 +35,14 @@ impl Client {
         }
     }
 
-    /// Sets these keys, all in one change, and waits until it is made.
+    /// Sets the keys in a single change and waits for it to complete.
     pub(crate) fn set(&mut self, entries: &[(String, String)]) -> io::Result<()> {
         self.send(entries)?;
         while !self.receive()? {}
         Ok(())
     }
 
-    /// Asks for one change that sets these keys.
+    /// Sends a request that sets the keys in a single change.
     pub(crate) fn send(&mut self, entries: &[(String, String)]) -> io::Result<()> {
         let (path, body) = (self.path, (self.body)(entries));
         let request = format!(
@@ -52,7 +52,8 @@ impl Client {
         self.stream.write_all(request.as_bytes())
     }
 
-    /// Takes what has come, and waits while nothing has. True when the change is made.
+    /// Reads more of the response, blocking until data arrives. Returns whether the change is
+    /// complete.
     pub(crate) fn receive(&mut self) -> io::Result<bool> {
         let mut read = [0; READ_BYTES];
         let count = self.stream.read(&mut read)?;
@@ -71,14 +72,15 @@ impl Client {
     }
 }
 
-/// Readable when something of the answer has come.
+/// The descriptor is readable when response data has arrived.
 impl AsFd for Client {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.stream.as_fd()
     }
 }
 
-/// Has all of this answer come? Its length stands in its head, or before each of its pieces, the last of which is empty.
+/// Returns whether the whole response has arrived. A response either has its length in a header, or
+/// is chunked and ends with an empty chunk.
 fn is_whole(answer: &[u8]) -> io::Result<bool> {
     const END: &[u8] = b"\r\n\r\n";
     let Some(head) = answer.windows(END.len()).position(|four| four == END) else {

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 
-/// It ends, with everything that it has started and written, when this is dropped.
+/// A running cluster. Dropping it kills its processes and removes its files.
 pub(crate) struct Cluster {
     program: PathBuf,
     folder: PathBuf,
@@ -46,14 +46,14 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// A client of one node.
+    /// Connects a client to the first node.
     pub(crate) fn client(&self) -> io::Result<Client> {
         let socket = self.folder.join(NODES[0]).join("run/qctl.sock");
         let stream = UnixStream::connect(socket)?;
         Ok(Client::new(stream, "/config", body))
     }
 
-    /// Serves the disk, and tells how it is called.
+    /// Starts a target that serves the disk, and returns the disk's URL.
     fn serve_disk(&mut self, number: u8) -> io::Result<String> {
         let told = self.folder.join("listening");
         let target = Command::new(&self.program)
@@ -79,7 +79,7 @@ impl Cluster {
         Err(io::Error::other("the emulated disk is not served"))
     }
 
-    /// `qctl ARGS` on this node; gives what it prints.
+    /// Runs `qctl ARGS` on `node` and returns its standard output.
     fn run(&self, node: &str, args: &[&str], input: &str) -> io::Result<String> {
         let mut command = Command::new(&self.program);
         command.args(args);
@@ -108,7 +108,7 @@ impl Cluster {
         Err(io::Error::other(format!("qctl {}: {why}", args.join(" "))))
     }
 
-    /// What the threads of the nodes and of the disk have taken of the processors until now.
+    /// Returns the CPU usage so far of the threads of the nodes and the disk.
     pub(crate) fn parts(&self) -> Parts {
         let mut parts = Parts::default();
         for (number, whose) in self.processes() {
@@ -117,7 +117,8 @@ impl Cluster {
         parts
     }
 
-    /// The services and monitors of this cluster, and its disk: this folder is in their arguments, and behind it whose they are.
+    /// Lists the cluster's services, monitors and disk targets. Their arguments contain the
+    /// cluster's directory, followed by the name of their node or disk.
     fn processes(&self) -> Vec<(String, String)> {
         let folder = format!("{}/", self.folder.display());
         let whose = |path: &Path| {
@@ -139,7 +140,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         let processes = self.processes().into_iter().map(|(number, _)| number);
-        // What cannot be ended or removed is left over, and seen in the folder.
+        // Best effort: anything that cannot be killed or removed remains visible in the directory.
         drop(Command::new("kill").arg("-KILL").args(processes).status());
         for mut target in self.targets.drain(..) {
             drop(target.wait());

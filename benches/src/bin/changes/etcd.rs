@@ -1,4 +1,4 @@
-//! Three servers of etcd on the loopback, asked by HTTP and JSON like ours.
+//! Three etcd servers on loopback, accessed through HTTP and JSON like our service.
 
 use super::client::Client;
 use std::fs;
@@ -8,18 +8,18 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Nobody else has these on a machine that measures.
+/// Base ports, assumed to be free on a benchmark machine.
 const CLIENT_PORT: u16 = 23_790;
 const PEER_PORT: u16 = 23_800;
 
-/// It ends, with everything that it has written, when this is dropped.
+/// A running etcd cluster. Dropping it kills the servers and removes their files.
 pub(crate) struct Etcd {
     servers: Vec<Child>,
     folder: PathBuf,
 }
 
 impl Etcd {
-    /// None where it is not installed.
+    /// Starts the servers. Returns `None` if etcd is not installed.
     pub(crate) fn start(dir: &Path) -> io::Result<Option<Self>> {
         let folder = dir.join(format!("etcd-changes-{}", std::process::id()));
         let all: Vec<String> = (1..=3)
@@ -66,7 +66,7 @@ impl Etcd {
         Ok(Some(etcd))
     }
 
-    /// A client of one server.
+    /// Connects a client to the first server.
     pub(crate) fn client(&self) -> io::Result<Client> {
         let stream = TcpStream::connect(("127.0.0.1", CLIENT_PORT + 1))?;
         stream.set_nodelay(true)?;
@@ -77,7 +77,7 @@ impl Etcd {
 impl Drop for Etcd {
     fn drop(&mut self) {
         for server in &mut self.servers {
-            // One that has ended already is as good.
+            // Ignore errors: the server may already have exited.
             drop(server.kill());
             drop(server.wait());
         }

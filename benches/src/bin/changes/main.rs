@@ -1,16 +1,18 @@
-//! `cargo run -p benches --release --bin changes -- target/release/qctl`: how fast a cluster takes changes.
+//! Measures how fast a cluster commits changes.
 //!
-//! Three services of that `qctl` run on loopback addresses over an emulated disk. Clients ask one of them, over its Unix
-//! socket, to set keys; each waits until its change is in the log on the disk and applied by all three, and then sends the
-//! next one. Where etcd is installed, three of its servers do the same in the same rounds: those answer when a majority has
-//! the change.
+//! `cargo run -p benches --release --bin changes -- target/release/qctl`
 //!
-//! `--disks` sets a cluster with three quorum disks beside the one with one, in place of etcd. `--beside OTHER` does
-//! that with a cluster of another `qctl`, such as the last release.
+//! Three services of the given `qctl` run on loopback addresses over an emulated disk. Clients set
+//! keys through the Unix socket of one service. Each client sends its next change once the previous
+//! one is in the log on the disk and applied by all three nodes. If etcd is installed, three etcd
+//! servers get the same load in the same rounds. They reply once a majority has the change.
 //!
-//! `--dir DIR` names the file system that both use; without it that is memory. `--parts` measures 16 clients alone, and prints
-//! what a change takes of the processors, thread by thread. On a busy machine run what was built under
-//! `chrt -f 1`, or every figure is a tick of the scheduler.
+//! Instead of etcd, `--disks` compares the single-disk cluster with one that has three quorum
+//! disks, and `--beside OTHER` with a cluster of another `qctl`, such as the last release.
+//!
+//! `--dir DIR` selects the file system that both clusters use, which is in memory by default.
+//! `--parts` measures only the load of 16 clients, and prints each thread's CPU time per change. On
+//! a busy machine, run the binary under `chrt -f 1`, or the figures only show the scheduler's tick.
 
 mod client;
 mod cluster;
@@ -26,7 +28,7 @@ use std::io::{self, Write, stdout};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-/// What is measured: clients, changes of all of them in a round, keys in a change.
+/// The loads to measure: number of clients, total changes per round, and keys per change.
 const LOADS: [Load; 3] = [
     Load::new(1, 2_000, 1),
     Load::new(16, 32_000, 1),
@@ -82,7 +84,7 @@ fn main() -> ExitCode {
 }
 
 fn fail(why: &str) -> ExitCode {
-    // Without a reader there is nobody to tell.
+    // If stderr is closed, the error cannot be reported anywhere.
     drop(writeln!(io::stderr(), "{why}"));
     ExitCode::FAILURE
 }
@@ -128,7 +130,7 @@ fn measure(arguments: &Arguments) -> io::Result<()> {
     Ok(())
 }
 
-/// Two clusters in turns, and the rate of the second over that of the first.
+/// Measures two clusters alternately, and prints the ratio of the second's rate to the first's.
 fn compare(clusters: [(&str, &Cluster); 2], rounds: usize) -> io::Result<()> {
     let mut page = stdout();
     for load in LOADS {
@@ -147,7 +149,7 @@ fn compare(clusters: [(&str, &Cluster); 2], rounds: usize) -> io::Result<()> {
     Ok(())
 }
 
-/// What a change takes of the processors when both are busy.
+/// Measures the CPU time per change while both processors are busy.
 fn measure_parts(cluster: &Cluster, rounds: usize) -> io::Result<()> {
     let [_, load, _] = LOADS;
     let (mut series, mut parts) = (Series::default(), Parts::default());

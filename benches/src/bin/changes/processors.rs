@@ -1,4 +1,4 @@
-//! Where the processors' time of a change goes: how long each thread has run for it, and how often it has waited.
+//! CPU usage per change: how long each thread ran, and how often it blocked.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,16 +7,16 @@ use std::ops::{AddAssign, Sub};
 use std::path::Path;
 use std::time::Duration;
 
-/// What a thread has taken of the processors.
+/// The CPU usage of one thread.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Taken {
     ran: Duration,
-    /// So often it went to sleep until something came.
+    /// Number of voluntary context switches.
     waits: u64,
 }
 
 impl Taken {
-    /// By a thread's folder in `/proc`. One that has just ended has taken nothing.
+    /// Reads the usage from a thread's directory in `/proc`. Returns zero if the thread has exited.
     fn of(thread: &Path) -> Self {
         let times = fs::read_to_string(thread.join("schedstat")).unwrap_or_default();
         let ran = times.split(' ').next().and_then(|text| text.parse().ok());
@@ -55,7 +55,7 @@ impl Sub for Taken {
     }
 }
 
-/// What threads have taken, by whose they are and what they are called.
+/// CPU usage, keyed by process label and thread name.
 #[derive(Clone, Default)]
 pub(crate) struct Parts(BTreeMap<(String, String), Taken>);
 
@@ -74,7 +74,7 @@ impl Parts {
         *part.or_default() += taken;
     }
 
-    /// Adds what was taken since `before`.
+    /// Adds the usage between `before` and `now`.
     pub(crate) fn add_since(&mut self, before: &Self, now: Self) {
         for ((whose, thread), taken) in now.0 {
             let earlier = before.0.get(&(whose.clone(), thread.clone()));
@@ -86,16 +86,16 @@ impl Parts {
         }
     }
 
-    /// For each of so many changes.
+    /// Returns the usage averaged over `changes` changes, for display.
     pub(crate) fn of_each(&self, changes: usize) -> Each<'_> {
         Each(self, changes)
     }
 }
 
-/// What a change takes, in all and in its parts.
+/// Displays the CPU usage per change, in total and by thread.
 pub(crate) struct Each<'a>(&'a Parts, usize);
 
-/// What takes less of a change than this is not worth a line.
+/// Minimum CPU time per change for a thread to be listed.
 const LEAST: Duration = Duration::from_nanos(500);
 
 impl fmt::Display for Each<'_> {

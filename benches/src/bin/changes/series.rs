@@ -1,4 +1,4 @@
-//! A load of changes, and how long they took.
+//! Generates a load of changes and records their latencies.
 
 use super::client::Client;
 use super::processors::Taken;
@@ -8,10 +8,10 @@ use std::io;
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
-/// Each client sets so many keys, over and over.
+/// Number of distinct keys that each client sets repeatedly.
 const KEYS: usize = 1000;
 
-/// Clients that send one change after the other.
+/// A workload in which each client sends one change at a time.
 #[derive(Clone, Copy)]
 pub(crate) struct Load {
     clients: usize,
@@ -19,11 +19,11 @@ pub(crate) struct Load {
     keys: usize,
 }
 
-/// One round.
+/// The results of one round.
 pub(crate) struct Round {
     latencies: Vec<Duration>,
     took: Duration,
-    /// What the clients have taken of the processors.
+    /// The CPU usage of the clients.
     pub(crate) clients: Taken,
 }
 
@@ -36,7 +36,7 @@ impl Load {
         }
     }
 
-    /// Runs it once. One thread serves all clients, so that it takes little of the processors.
+    /// Runs one round. A single thread drives all clients to keep their CPU usage low.
     pub(crate) fn run(self, connect: impl Fn() -> io::Result<Client>) -> io::Result<Round> {
         let clients: io::Result<Vec<Client>> = (0..self.clients).map(|_| connect()).collect();
         let mut clients = clients?;
@@ -86,19 +86,19 @@ impl Load {
     }
 }
 
-/// A client that waits for its change.
+/// A client with a change in flight.
 struct Running {
     number: usize,
     client: Client,
-    /// So many changes are made.
+    /// Number of completed changes.
     made: usize,
-    /// When it asked for the next one.
+    /// When the current request was sent.
     sent: Instant,
 }
 
 impl Running {
     fn ask(&mut self, keys: usize) -> io::Result<()> {
-        // No value stands there yet: a change that changes nothing would be cheaper.
+        // Use a value that the key does not have yet, because a no-op change would be cheaper.
         let value = format!(
             "{:064x}",
             self.made + usize::from(self.made.is_multiple_of(2))
@@ -129,19 +129,19 @@ impl fmt::Display for Load {
     }
 }
 
-/// Several rounds.
+/// The results of several rounds.
 #[derive(Default)]
 pub(crate) struct Series {
     rates: Vec<f64>,
     medians: Vec<Duration>,
     nineties: Vec<Duration>,
     worst: Duration,
-    /// In all rounds.
+    /// Total number of changes in all rounds.
     pub(crate) changes: usize,
 }
 
 impl Series {
-    /// The median of the changes a second.
+    /// Returns the median rate in changes per second.
     pub(crate) fn rate(&self) -> f64 {
         let mut rates = self.rates.clone();
         rates.sort_by(f64::total_cmp);
@@ -164,7 +164,7 @@ impl Series {
     }
 }
 
-/// Medians of the rounds, and the worst of all.
+/// Shows the medians over the rounds, and the worst latency of any round.
 impl fmt::Display for Series {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = |times: &[Duration]| {

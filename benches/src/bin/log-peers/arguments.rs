@@ -1,4 +1,4 @@
-//! The command line, and the run as a whole.
+//! Parses the command line and runs the benchmark.
 
 use std::{
     fs,
@@ -16,25 +16,25 @@ use crate::{
     system_calls,
 };
 
-/// Our log beside other engines, in one interleaved run, as medians and ratios
+/// Compare our log with other engines in one interleaved run, and print medians and ratios
 #[derive(Parser)]
 struct Arguments {
-    /// Measure on the file system of this directory; what is made there is removed at the end
+    /// Measure on the file system of this directory; the files created there are removed afterwards
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
     /// Write every sample, ratio and goal to this file
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Rounds, in each of which every engine has one turn a row
+    /// Number of rounds; in each round, every engine runs once per row
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..=1000))]
     rounds: u16,
     /// Seed of the order and of the payloads
     #[arg(long, value_name = "N", default_value_t = 4)]
     seed: u64,
-    /// Only these rows
+    /// Measure only these rows
     #[arg(long, value_name = "ROW", value_delimiter = ',', value_parser = rows::names())]
     rows: Vec<String>,
-    /// Only these engines, beside the raw write
+    /// Measure only these engines, in addition to the raw write
     #[arg(long, value_name = "ENGINE", value_delimiter = ',')]
     engines: Vec<String>,
     #[command(subcommand)]
@@ -96,7 +96,7 @@ fn measure(arguments: &Arguments) -> Result<()> {
     Ok(())
 }
 
-/// A directory of our own, gone when the run ends or fails.
+/// A temporary directory that is removed when the run finishes or fails.
 struct Scratch(PathBuf);
 
 impl Scratch {
@@ -112,7 +112,7 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // Nothing is lost when it stays, and the run's result is what counts.
+        // A leftover directory is harmless and must not affect the run's result.
         drop(fs::remove_dir_all(&self.0));
     }
 }

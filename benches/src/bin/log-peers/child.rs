@@ -1,5 +1,5 @@
-//! What runs in a process of its own: a writer that ends as a crash does, an open whose memory and caches nobody has
-//! touched before, and appends whose system calls are counted.
+//! Tasks that need a child process: a writer that exits as if it had crashed, an open with fresh
+//! memory and caches, and appends whose system calls are counted.
 
 use std::{
     fs,
@@ -21,7 +21,7 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum Child {
-    /// Writes a log and ends without closing it
+    /// Writes a log and exits without closing it
     #[command(hide = true)]
     Write {
         engine: String,
@@ -29,10 +29,10 @@ pub(crate) enum Child {
         shape: Shape,
         seed: u64,
     },
-    /// Opens a log, reads all of it, and prints what that took
+    /// Opens a log, reads all of it, and prints the measurements
     #[command(hide = true)]
     Open { engine: String, dir: PathBuf },
-    /// Appends so many records of 256 bytes, each durable
+    /// Durably appends the given number of 256-byte records, one at a time
     #[command(hide = true)]
     Append {
         engine: String,
@@ -41,21 +41,21 @@ pub(crate) enum Child {
     },
 }
 
-/// Which log is written.
+/// The kind of log to write.
 #[derive(Clone, Copy, clap::ValueEnum)]
 pub(crate) enum Shape {
     Recovery,
     QuorumLog,
 }
 
-/// What an open took.
+/// The measurements from opening a log.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Opened {
     pub(crate) nanoseconds: u64,
     pub(crate) records: u64,
     pub(crate) bytes: u64,
     pub(crate) sum: u64,
-    /// Resident memory with the log open, less what it was before.
+    /// Growth of resident memory caused by opening the log, in KiB.
     pub(crate) resident_kib: i64,
 }
 
@@ -88,7 +88,7 @@ impl Child {
     }
 }
 
-/// Starts this program again as a writer, and waits for it.
+/// Runs this program as a child process that writes a log, and waits for it.
 pub(crate) fn start_write(engine: &str, dir: &Path, shape: Shape, seed: u64) -> Result<()> {
     fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
     let shape = match shape {
@@ -107,7 +107,7 @@ pub(crate) fn start_write(engine: &str, dir: &Path, shape: Shape, seed: u64) -> 
     Ok(())
 }
 
-/// Starts this program again to open a log.
+/// Runs this program as a child process that opens a log.
 pub(crate) fn start_open(engine: &str, dir: &Path) -> Result<Opened> {
     let mut command = Command::new(std::env::current_exe()?);
     let output = command.arg("open").arg(engine).arg(dir).output()?;
@@ -133,7 +133,7 @@ fn write(engine: &str, dir: &Path, shape: Shape, seed: u64) -> Result<()> {
             engine.create_quorum_log(dir, &quorum_log::image(seed), &quorum_log::records(seed))?;
         }
     }
-    // Nothing is closed: what was acknowledged is all there is.
+    // Exit without closing the log, so that it contains only the acknowledged writes.
     std::process::exit(0)
 }
 
@@ -170,7 +170,7 @@ fn append(engine: &str, dir: &Path, count: usize) -> Result<()> {
     let log = find(engine)?.create(dir)?;
     records.iter().try_for_each(|record| log.append(record))?;
     std::mem::forget(log);
-    // A close would be counted too.
+    // Exit without closing the log, because those system calls would be counted too.
     std::process::exit(0)
 }
 
@@ -181,7 +181,7 @@ fn find(name: &str) -> Result<Box<dyn Engine>> {
     engine.with_context(|| format!("no engine is named {name}"))
 }
 
-/// `VmRSS` of this process.
+/// Returns the `VmRSS` of this process.
 fn resident_kib() -> Result<i64> {
     let status = fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));

@@ -1,4 +1,4 @@
-//! Files out of the page cache, so that an open reads the disk.
+//! Evicts files from the page cache, so that opening a log reads from the disk.
 
 use std::{
     fs::{self, File},
@@ -8,8 +8,8 @@ use std::{
 use anyhow::{Context, Result};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 
-/// Writes back every file below `dir` and drops its pages (`posix_fadvise`, DONTNEED). Names and inodes stay cached,
-/// and whatever cache the disk itself has: alike for everybody.
+/// Writes back every file below `dir` and drops its pages (`posix_fadvise`, DONTNEED). Names and
+/// inodes stay cached, and the disk keeps its own cache, equally for all engines.
 pub(crate) fn evict(dir: &Path) -> Result<()> {
     for entry in fs::read_dir(dir).with_context(|| dir.display().to_string())? {
         let entry = entry?;
@@ -23,7 +23,7 @@ pub(crate) fn evict(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The same for one file.
+/// Writes back one file and drops its pages.
 pub(crate) fn evict_file(path: &Path) -> Result<()> {
     let file = File::open(path).with_context(|| path.display().to_string())?;
     file.sync_all()?;

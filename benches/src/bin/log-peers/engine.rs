@@ -1,30 +1,30 @@
-//! The seam between what is measured and who is measured.
+//! The interface between the workloads and the engines under test.
 
 use std::path::Path;
 
 use anyhow::Result;
 
-/// A kind of log: how one is made, and opened again.
+/// A log implementation that can create and reopen logs.
 pub(crate) trait Engine: Sync {
-    /// As it is named in the tables.
+    /// Returns the engine's name in the result tables.
     fn name(&self) -> &'static str;
 
-    /// The version and the options that it was given, one line.
+    /// Returns the engine's version and options as one line.
     fn options(&self) -> String;
 
-    /// A new log in `dir`, an empty directory.
+    /// Creates a log in the empty directory `dir`.
     fn create(&self, dir: &Path) -> Result<Box<dyn Log>>;
 
     /// Opens the log in `dir` and reads every record of it, in order.
     fn open(&self, dir: &Path) -> Result<(Box<dyn Log>, Tally)>;
 
-    /// The same in the shape of a quorum log: a checkpoint and the records after it, in `rows::quorum_log`'s sizes.
-    /// An engine without checkpoints keeps the image as one more record.
+    /// Creates a log shaped like a quorum log: a checkpoint followed by records, with the sizes
+    /// from `rows::quorum_log`. An engine without checkpoints stores the image as an extra record.
     fn create_quorum_log(&self, dir: &Path, image: &[u8], records: &[Vec<u8>]) -> Result<()> {
         let log = self.create(dir)?;
         log.append(image)?;
         append_all(log.as_ref(), records)?;
-        // As a crash leaves it.
+        // Leave the log unclosed, as a crash would.
         std::mem::forget(log);
         Ok(())
     }
@@ -39,7 +39,7 @@ pub(crate) trait Log: Send + Sync {
     fn append_batch(&self, records: &[Vec<u8>]) -> Result<()>;
 }
 
-/// Records in one commit when many are appended.
+/// Number of records per commit in bulk appends.
 pub(crate) const BATCH_RECORDS: usize = 64;
 
 /// Appends in commits of [`BATCH_RECORDS`], the same for every engine.
@@ -49,12 +49,13 @@ pub(crate) fn append_all(log: &dyn Log, records: &[Vec<u8>]) -> Result<()> {
         .try_for_each(|batch| log.append_batch(batch))
 }
 
-/// What a replay has seen: enough to tell that it saw everything, cheap enough not to be what is measured.
+/// A summary of the replayed records. It shows whether the replay was complete, and is cheap enough
+/// not to distort the measurement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tally {
     pub(crate) records: u64,
     pub(crate) bytes: u64,
-    /// The records' first eight bytes, summed, each weighted by its position.
+    /// The sum of each record's first eight bytes, weighted by the record's position.
     pub(crate) sum: u64,
 }
 

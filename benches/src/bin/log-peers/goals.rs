@@ -1,4 +1,4 @@
-//! What is promised, and whether it is met.
+//! Performance goals and their evaluation.
 
 use serde::Serialize;
 
@@ -8,7 +8,7 @@ use crate::{
     rows::{FLOORS, RAW},
 };
 
-/// Whom ours is held against.
+/// The contender that our engine is compared with.
 #[derive(Clone, Copy)]
 pub(crate) enum Other {
     Raw,
@@ -18,21 +18,21 @@ pub(crate) enum Other {
 
 #[derive(Clone, Copy)]
 pub(crate) enum Goal {
-    /// Ours takes at most so many times as long.
+    /// Our engine takes at most this multiple of the reference's time.
     TimeAtMost(f64, Other),
-    /// Ours is at least so many times as fast.
+    /// Our engine reaches at least this multiple of the reference's speed.
     SpeedAtLeast(f64, Other),
-    /// Ours is at most this, in the row's unit.
+    /// Our engine's median is at most this value, in the row's unit.
     AtMost(f64),
 }
 
-/// A goal beside what was measured.
+/// A goal and its measured result.
 #[derive(Debug, Serialize)]
 pub(crate) struct Verdict {
     pub(crate) goal: String,
-    /// In the goal's own terms; none when somebody it needs was not measured.
+    /// The result in the goal's terms, or `None` if a required engine was not measured.
     pub(crate) measured: Option<f64>,
-    /// Who it was held against.
+    /// The engine that ours was compared with.
     pub(crate) against: Option<String>,
     pub(crate) met: Option<bool>,
 }

@@ -1,4 +1,4 @@
-//! Where it ran: a figure without its machine says little.
+//! Describes the benchmark machine, without which the figures mean little.
 
 use std::{fs, path::Path};
 
@@ -12,9 +12,9 @@ pub(crate) struct Machine {
     pub(crate) file_system: String,
     pub(crate) kernel: String,
     pub(crate) processors: usize,
-    /// Of the last minute, before the run.
+    /// The one-minute load average before the run.
     pub(crate) load_average: String,
-    /// Of this process: its policy and nice value, or its real-time priority.
+    /// This process's scheduling policy, with its nice value or real-time priority.
     pub(crate) scheduling: String,
 }
 
@@ -40,24 +40,25 @@ pub(crate) fn describe(dir: &Path) -> Result<Machine> {
 }
 
 impl Machine {
-    /// Whether others kept the processors busy.
+    /// Returns whether other processes kept the processors busy.
     pub(crate) fn is_busy(&self) -> bool {
         let load: f64 = self.load_average.parse().unwrap_or(0.0);
         load > self.processors as f64 / 2.0
     }
 
-    /// Whether this process has precedence over them.
+    /// Returns whether this process has scheduling priority over ordinary processes.
     pub(crate) fn has_precedence(&self) -> bool {
         !self.scheduling.starts_with("SCHED_OTHER")
     }
 }
 
-/// From the fields of proc(5)'s `stat`, counted after the name in parentheses, which may hold anything.
+/// Parses the scheduling policy from `stat` (see proc(5)). Fields are counted after the
+/// parenthesised name, which may contain any character.
 fn scheduling(stat: &str) -> String {
     let fields: Vec<_> = stat
         .rsplit_once(')')
         .map_or(vec![], |(_, fields)| fields.split_whitespace().collect());
-    // The first of these is field 3, the state.
+    // `fields[0]` is field 3, the state.
     let field = |number: usize| fields.get(number - 3).copied().unwrap_or("unknown");
     let (nice, priority) = (field(19), field(40));
     match field(41) {
@@ -68,7 +69,7 @@ fn scheduling(stat: &str) -> String {
     }
 }
 
-/// The last mount whose point is the longest that leads to `dir`.
+/// Describes the mount whose mount point is the longest prefix of `dir`. The last one wins a tie.
 fn file_system(dir: &Path, mounts: &str) -> String {
     let mut best = (0, "unknown".to_owned());
     for line in mounts.lines() {
@@ -83,7 +84,7 @@ fn file_system(dir: &Path, mounts: &str) -> String {
     best.1
 }
 
-/// The version of a dependency in the lock file that this program was built with.
+/// Returns a dependency's version from the lock file that this program was built with.
 pub(crate) fn locked_version(package: &str) -> &'static str {
     const LOCK: &str = include_str!("../../../../Cargo.lock");
     let name = format!("name = \"{package}\"");

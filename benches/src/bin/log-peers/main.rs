@@ -1,18 +1,22 @@
-//! `cargo run -p benches --release --bin log-peers -- --dir DIR`: our log beside other engines, in one run.
+//! Compares our log with other engines in one run.
 //!
-//! One interleaved run with payloads that do not compress, on the file system that `--dir` is on. Every row is
-//! measured in rounds; in each round every engine has its turn, in an order that is shuffled anew from the seed, so
-//! that a busy neighbour hits all alike. What is printed is the median of the rounds, the lowest and the highest, and
-//! the ratio to the raw write and to ours. `--json FILE` writes every sample.
+//! `cargo run -p benches --release --bin log-peers -- --dir DIR`
 //!
-//! On a busy machine a process that has waited for the disk waits for a processor next, for a whole tick of the
-//! scheduler, and every row shows that tick (4 ms) instead of the engines. Then run what was built under `chrt -f 1`
-//! (`chrt -f 1 target/release/log-peers …`); the report names the scheduling that it ran with.
-//! The thread of the file system's journal has no precedence then, so engines whose files grow (raft-engine, fjall,
-//! SQLite, redb) may still show the tick, and look worse than they are.
+//! The run is interleaved and writes incompressible payloads to the file system of `--dir`. Each
+//! row is measured in rounds. Every engine runs once per round, in an order reshuffled from the
+//! seed, so that a noisy neighbour affects all engines equally. The output shows the median,
+//! minimum and maximum of the rounds, and the ratios to the raw write and to our engine.
+//! `--json FILE` writes every sample.
 //!
-//! The engines are compiled only with the feature `peers`. Without it this program is a few lines that start `cargo`
-//! again with the feature, so that the command is the same for everybody and `cargo test --workspace` builds no peer.
+//! On a busy machine, a process that has waited for the disk then waits a whole scheduler tick (4
+//! ms) for a processor, and every row measures that tick instead of the engines. In that case, run
+//! `chrt -f 1 target/release/log-peers …`. The report shows the scheduling policy used. The file
+//! system's journal thread still has normal priority, so engines whose files grow (raft-engine,
+//! fjall, SQLite, redb) may still show the tick and look worse than they are.
+//!
+//! The engines are compiled only with the `peers` feature. Without it, this program just reruns
+//! `cargo` with the feature, so that the command is always the same and `cargo test --workspace`
+//! builds no peer.
 
 #[cfg(feature = "peers")]
 mod arguments;
@@ -48,7 +52,7 @@ fn main() -> anyhow::Result<()> {
 fn main() -> std::process::ExitCode {
     use std::{env, os::unix::process::CommandExt, process::Command};
 
-    // `exec` returns only when it failed.
+    // `exec` returns only on failure.
     let error = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
         .args([
             "run",

@@ -1,8 +1,8 @@
-//! Records that do not compress: bytes of a seeded generator.
+//! Incompressible records from a seeded random generator.
 
 use crate::engine::Tally;
 
-/// `count` records of `len` bytes.
+/// Generates `count` records of `len` bytes.
 pub(crate) fn records(seed: u64, count: usize, len: usize) -> Vec<Vec<u8>> {
     let mut random = fastrand::Rng::with_seed(seed);
     let mut record = || {
@@ -13,7 +13,7 @@ pub(crate) fn records(seed: u64, count: usize, len: usize) -> Vec<Vec<u8>> {
     (0..count).map(|_| record()).collect()
 }
 
-/// What a replay of these records must have seen.
+/// Returns the tally that a replay of `records` must produce.
 pub(crate) fn tally(records: &[Vec<u8>]) -> Tally {
     let mut tally = Tally::default();
     records.iter().for_each(|record| tally.add(record));

@@ -1,4 +1,4 @@
-//! What was measured, as text and as JSON.
+//! Reports the measurements as text and as JSON.
 #![expect(clippy::print_stdout, reason = "the tables are the program's result")]
 
 use serde::Serialize;
@@ -13,13 +13,13 @@ use crate::{
     system_calls::SystemCalls,
 };
 
-/// The whole run. Its JSON is this.
+/// The results of the whole run, which are also its JSON document.
 #[derive(Serialize)]
 pub(crate) struct Report {
     pub(crate) seed: u64,
     pub(crate) rounds: u16,
     pub(crate) machine: Machine,
-    /// How they were counted, or why not.
+    /// How system calls were counted, or why they were not.
     pub(crate) system_calls: String,
     pub(crate) engines: Vec<EngineUsed>,
     pub(crate) rows: Vec<Row>,
@@ -45,7 +45,7 @@ impl EngineUsed {
     }
 }
 
-/// What a figure counts, and which way is better.
+/// The unit of a measurement, which also determines whether higher or lower is better.
 #[derive(Debug, Clone, Copy, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Unit {
@@ -65,7 +65,7 @@ impl Unit {
         }
     }
 
-    /// How many times as good this is as the other: its speed over the other's speed.
+    /// Returns the speed of `this` divided by the speed of `other`.
     pub(crate) fn times_as_good(self, this: &Measurement, other: &Measurement) -> f64 {
         match self {
             Self::RecordsPerSecond => this.median / other.median,
@@ -83,7 +83,7 @@ pub(crate) struct Row {
     goals: Vec<Verdict>,
 }
 
-/// One engine in one row. Ratios are of the medians, this over the other.
+/// One engine's results in one row. Each ratio is this engine's median divided by the other's.
 #[derive(Debug, Serialize)]
 pub(crate) struct Measurement {
     pub(crate) engine: String,
@@ -140,7 +140,7 @@ impl Row {
         }
     }
 
-    /// Adds the system calls of those that `count` can count.
+    /// Adds system call counts for each engine for which `count` returns them.
     pub(crate) fn count_system_calls(
         mut self,
         mut count: impl FnMut(&str) -> anyhow::Result<Option<SystemCalls>>,

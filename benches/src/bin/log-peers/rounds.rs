@@ -1,15 +1,15 @@
-//! Rounds: in each one everybody has one turn, in an order of its own.
+//! Runs each contender once per round, shuffling the order for every round.
 
 use anyhow::{Context, Result};
 use serde::Serialize;
 
-/// Who takes turns. A turn gives one sample.
+/// A participant in the rounds. Each turn produces one sample.
 pub(crate) struct Contender<'a> {
     pub(crate) name: String,
     pub(crate) turn: Box<dyn FnMut() -> Result<f64> + 'a>,
 }
 
-/// One contender's samples, one a round.
+/// One contender's samples, one per round.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Samples {
     pub(crate) engine: String,
@@ -29,7 +29,7 @@ impl Rounds {
         }
     }
 
-    /// A round that does not count, then all rounds. The samples come back in the order of the contenders.
+    /// Runs a warm-up round and then the measured rounds. Returns the samples in contender order.
     pub(crate) fn run(&mut self, mut contenders: Vec<Contender<'_>>) -> Result<Vec<Samples>> {
         let mut samples: Vec<_> = contenders
             .iter()
@@ -53,7 +53,7 @@ impl Rounds {
     }
 }
 
-/// The middle one; of an even number the mean of the middle two.
+/// Returns the median. For an even count, this is the mean of the two middle samples.
 pub(crate) fn median(samples: &[f64]) -> f64 {
     assert!(!samples.is_empty(), "the median of nothing");
     let mut sorted = samples.to_vec();

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt, fs, path::Path, process::Command};
 use anyhow::{Context, Result, ensure};
 use serde::Serialize;
 
-/// Name of the call, and how many of it per append.
+/// Number of calls per append, by system call name.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 pub(crate) struct SystemCalls(BTreeMap<String, f64>);
@@ -22,13 +22,14 @@ impl fmt::Display for SystemCalls {
     }
 }
 
-/// Two children append these many; their difference has neither creation nor exit in it.
+/// Append counts of the two child processes. Subtracting their results cancels out log creation and
+/// exit.
 const APPENDS: [usize; 2] = [100, 500];
 
-/// Fewer of a kind per append are somebody's timer.
+/// Calls per append below which a system call is attributed to a timer and ignored.
 const NEGLIGIBLE: f64 = 0.02;
 
-/// How they are counted on this machine.
+/// Describes how system calls are counted on this machine.
 pub(crate) fn availability() -> String {
     if has_strace() {
         let [few, many] = APPENDS;
@@ -38,7 +39,7 @@ pub(crate) fn availability() -> String {
     }
 }
 
-/// None without strace.
+/// Counts an engine's system calls per append. Returns `None` if strace is not installed.
 pub(crate) fn count(engine: &str, dir: &Path) -> Result<Option<SystemCalls>> {
     if !has_strace() {
         return Ok(None);
@@ -85,7 +86,7 @@ fn strace(engine: &str, dir: &Path, appends: usize) -> Result<BTreeMap<String, f
     Ok(calls)
 }
 
-/// Lines of a name and a number; the rest of the table is its frame and its total.
+/// Parses the name and count on each line of strace's table, skipping the frame and the total.
 fn parse(table: &str) -> BTreeMap<String, f64> {
     let line = |line: &str| {
         let mut words = line.split_whitespace();

@@ -1,13 +1,17 @@
-//! A file system on the disk (`--mount`): mounted by the owner alone, after the barrier; unmounted before the disk is
-//! given back, and at a loss when nothing of the command is left.
+//! The file system of `--mount`. Only the owner mounts it, after the barrier. It is unmounted
+//! before the disk is released or, if the disk is lost, once all the command's processes have
+//! exited.
 //!
-//! A mount that is gone does not prove that the file system is: it may live in another mount namespace, or in whatever
-//! has something of it open ([`in_use`]). So the block device is asked:
-//! * before the start, and again before the mount: what lives there would come back with the pages of an earlier term;
-//! * after the unmount: the disk is given back only when nothing lives there any more;
-//! * at a loss the file system is shut down first, where it can be ([`shutdown`]): whatever lives on writes nothing.
+//! A file system can outlive its mount, in another mount namespace or through an open file
+//! ([`in_use`]). This module therefore checks whether the block device is in use:
 //!
-//! The kernel's calls block, so they are made on threads of their own; the session hears how it went.
+//! * Before the start and again before mounting, because a file system that is still active would
+//!   bring back pages from an earlier term.
+//! * After unmounting, because the disk may be released only when the device is unused.
+//! * After losing the disk. The file system is first shut down, if it supports that ([`shutdown`]),
+//!   so that it cannot write even if it stays active.
+//!
+//! The system calls block, so they run on separate threads that report to the session.
 
 mod shutdown;
 
@@ -21,17 +25,17 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
-/// How often a clean unmount is tried: what has just ended may still be closing its files.
+/// Number of retries of a clean unmount. An exiting process may still be closing its files.
 const TRIES: u32 = 20;
 const BETWEEN: Duration = Duration::from_millis(100);
 
-/// How often a device is asked at a loss whether anything lives on it: nothing waits for the answer.
+/// Number of in-use checks after the disk is lost. Nothing waits for their result.
 const LOOKS_AT_A_LOSS: u32 = 3;
 
-/// How `umount` says that nothing is mounted there.
+/// The error that `umount` returns if nothing is mounted at the target.
 const NOT_MOUNTED: Errno = Errno::EINVAL;
 
-/// What is mounted where.
+/// A block device and its mount point.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Mount {
     source: PathBuf,
@@ -57,21 +61,21 @@ impl FromStr for Mount {
 }
 
 impl Mount {
-    /// As `/dev/sdb1 on /srv/q`.
+    /// Formats the mount as `/dev/sdb1 on /srv/q`.
     pub(super) fn words(&self) -> String {
         format!("{} on {}", self.source.display(), self.target.display())
     }
 
-    /// The block device.
+    /// Returns the block device.
     pub(super) fn source(&self) -> &Path {
         &self.source
     }
 
-    /// Mounts it, as whichever file system the kernel finds there.
+    /// Mounts the device and returns the file system type that the kernel accepted.
     ///
     /// # Errors
-    /// The kernel's, and when a file system lives on the device already: mounted again it would show what it still has in
-    /// memory in place of what is on the disk.
+    /// Returns the kernel's error. Also fails if a file system is still active on the device,
+    /// because mounting it again would show its cached data instead of the disk's contents.
     pub(super) fn mount(&self) -> io::Result<String> {
         self.nothing_lives(TRIES)?;
         let mut refused = io::Error::from_raw_os_error(libc::ENODEV);
@@ -85,7 +89,7 @@ impl Mount {
                 None::<&str>,
             ) {
                 Ok(()) => return Ok(kind),
-                // Not of this kind.
+                // Wrong file system type.
                 Err(Errno::EINVAL) => {
                     refused = io::Error::from_raw_os_error(libc::EINVAL);
                 }
@@ -95,10 +99,12 @@ impl Mount {
         Err(refused)
     }
 
-    /// Unmounts it with everything written, while the disk is still ours. One that somebody has unmounted before is as good.
+    /// Flushes and unmounts the file system while this node still owns the disk. It is not an error
+    /// if it was already unmounted.
     ///
     /// # Errors
-    /// When it is in use, or lives on although it is mounted here no more: who keeps it, as far as that can be told.
+    /// Fails if the file system is busy, or stays active after the unmount. The error names its
+    /// users, if they can be identified.
     pub(super) fn unmount(&self) -> io::Result<()> {
         let mut tries = TRIES;
         loop {
@@ -121,10 +127,10 @@ impl Mount {
         self.nothing_lives(TRIES)
     }
 
-    /// Takes it away although the disk is another's: what could not be written is lost, and must be.
+    /// Detaches the file system after the disk was lost. Unwritten data is deliberately discarded.
     ///
     /// # Errors
-    /// When it lives on. Where file systems can be shut down it writes nothing any more even then.
+    /// Fails if the file system stays active. If it supports shutdown, it cannot write even then.
     pub(super) fn detach(&self) -> io::Result<()> {
         let shut_down = self.shut_down();
         match umount2(&self.target, MntFlags::MNT_DETACH) {
@@ -142,7 +148,7 @@ impl Mount {
         let mut options = OpenOptions::new();
         options.read(true).custom_flags(libc::O_DIRECTORY);
         let root = options.open(&self.target)?;
-        // Unmounted by somebody, the directory is in another file system: the host's own.
+        // If it was already unmounted, the directory belongs to the host's own file system.
         if root.metadata()?.dev() != fs::metadata(&self.source)?.rdev() {
             return Err(NOT_MOUNTED.into());
         }
@@ -157,7 +163,7 @@ impl Mount {
     }
 }
 
-/// The file systems that live on block devices, in the kernel's order.
+/// Returns the file system types that use block devices, in the kernel's order.
 fn kinds(proc_filesystems: &str) -> Vec<String> {
     let on_blocks = proc_filesystems
         .lines()

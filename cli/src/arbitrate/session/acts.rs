@@ -1,7 +1,7 @@
-//! What the tenancy leaves to be done: to the arbiter, to the disk, to the service manager.
+//! Executes the outputs of `Tenancy` on the arbiter, the disk and the service manager.
 //!
-//! What the kernel may hang in is done on threads of its own ([`crate::arbitrate::mount`], [`crate::arbitrate::quorum_log`]); the loop
-//! hears how it went.
+//! Calls that may hang in the kernel run on separate threads ([`crate::arbitrate::mount`],
+//! [`crate::arbitrate::quorum_log`]), which report their results to the main loop.
 
 use super::{Heard, Session, moment};
 use crate::arbitrate::mount::Mount;
@@ -13,11 +13,11 @@ use quorum::keeper::Kept;
 use quorum_core::tenancy::{Input, Output, Phase};
 use std::time::Duration;
 
-/// What giving the disk back takes, beside what the tenancy waits for.
+/// Time allowed for releasing the disk, in addition to the waits of `Tenancy`.
 const A_LITTLE: Duration = Duration::from_secs(5);
 
 impl Session<'_> {
-    /// Carries it out; an input where it is over at once.
+    /// Executes `output`. Returns the resulting input if it is available immediately.
     pub(super) fn carry_out(&mut self, output: Output) -> Option<Input> {
         match output {
             Output::Enter(phase) => self.tell_manager(phase),
@@ -25,7 +25,7 @@ impl Session<'_> {
             Output::Unmount => {
                 let log = self.claimed.take();
                 self.on_mount(move |mount| {
-                    // Without a close the next owner only reads a little more.
+                    // If the close fails, the next owner only has to read a little more.
                     let _closed = log.map(|log| log.close());
                     Heard::Unmounted(mount.unmount())
                 });
@@ -108,7 +108,7 @@ impl Session<'_> {
 
     // ------------------------------------------------------ the file system
 
-    /// Does this with the file system of `--mount`.
+    /// Runs `act` on the file system of `--mount`, on a separate thread.
     fn on_mount(&self, act: impl FnOnce(Mount) -> Heard + Send + 'static) {
         if let Some(mount) = self.args.mount.clone() {
             let heard = self.heard_in.clone();

@@ -1,4 +1,4 @@
-//! What runs because the disk is ours: the command behind `--`, or the line of `--then`; and what is made of its news.
+//! Starts the command after `--` or the shell line of `--then`, and handles their status reports.
 
 use super::{Heard, Session};
 use crate::arbitrate::record::What;
@@ -7,7 +7,8 @@ use quorum_core::tenancy::{Input, Phase};
 use std::process::{Command, Stdio};
 
 impl Session<'_> {
-    /// Under a proof that its keeper goes by; an input where it cannot even be tried.
+    /// Starts the command under a keeper that tracks the proof of ownership. Returns an input if
+    /// the start cannot even be attempted.
     pub(super) fn start_command(&mut self) -> Option<Input> {
         let not_started = |errno| {
             let unproved = false;
@@ -36,7 +37,8 @@ impl Session<'_> {
         }
     }
 
-    /// It stands on its own: it neither ends with the ownership nor ends it.
+    /// Starts the `--then` command. It may outlive the ownership, and its exit does not end the
+    /// ownership.
     pub(super) fn start_errand(&mut self) {
         let Some(line) = self.args.then.clone() else {
             return;
@@ -107,14 +109,14 @@ impl Session<'_> {
                 self.print(What::CommandKilled { processes });
             }
             Fate::Told(Report::Ended { status }) => self.ended(status),
-            // Nobody has asked for these.
+            // The session never requests these reports.
             Fate::Told(Report::Frozen | Report::Thawed | _) => {}
             Fate::KeeperDied => {
                 self.print(What::Remark {
                     text: "the command's keeper was killed, and all that it kept with it"
                         .to_owned(),
                 });
-                // As the kernel did to the command itself.
+                // Report SIGKILL, which the kernel sent to the command.
                 self.ended(128 + 9);
             }
         }

@@ -1,20 +1,22 @@
-//! The driver of an arbitration: hears the arbiter, the signals and the command, and feeds the arbiter.
+//! The arbitration driver: receives events from the arbiter, signals and the command, and feeds the
+//! arbiter.
 //!
-//! What is to be done, and in which order, the [tenancy](quorum_core::tenancy) decides. Here it is told what has happened, and what
-//! it leaves is carried out.
+//! The [`Tenancy`](quorum_core::tenancy) state machine decides what to do and in which order. This
+//! module passes it the events and executes its outputs.
 //!
-//! | file | what it does |
+//! | file | contents |
 //! |---|---|
-//! | here | the loop, and what each thing that it hears means to the tenancy |
-//! | `acts` | what the tenancy leaves to be done: to the arbiter, to the disk, to the service manager |
-//! | `command` | what runs because the disk is ours |
-//! | `start` | what has to be there before |
+//! | this one | the main loop, which translates messages to inputs |
+//! | `actions` | executes outputs on the arbiter, the disk and the service manager |
+//! | `command` | the command that runs while this node owns the disk |
+//! | `start` | prerequisites for starting |
 //!
 //! Invariants:
-//! * the loop does nothing that can block: it prints through a thread, the keeper acts by itself, and what the kernel may hang in is
-//!   done on threads of its own;
-//! * a keeper that does not end the command in time is killed, and the command with it, before another node can be the owner;
-//! * the arbiter is fed by this loop, so an owner whose `qctl` hangs stops itself.
+//! * The loop never blocks. It prints through a thread, the keeper acts independently, and calls
+//!   that may hang in the kernel run on separate threads.
+//! * A keeper that does not stop the command in time is killed together with the command, before
+//!   another node can become the owner.
+//! * This loop feeds the arbiter, so an owner whose `qctl` hangs stops itself.
 
 mod acts;
 mod command;
@@ -51,82 +53,83 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
-/// What waits for the loop: far more than it is ever behind.
+/// Capacity of the inbox, far above any backlog that the loop builds up.
 const INBOX_MAX: usize = 256;
 
-/// Signals within this time are one: `timeout` and shells send the same to the process and to its group.
+/// Window in which repeated signals count as one. `timeout` and shells signal both the process and
+/// its group.
 const ONE_SIGNAL: Duration = Duration::from_millis(500);
 
-/// Another node says that it has parked.
+/// The signal that announces that another node has parked.
 const HANDED_OVER: Signal = Signal::SIGUSR1;
 
-/// What the loop hears.
+/// A message to the main loop.
 enum Heard {
-    /// The arbiter says something.
+    /// A notice from the arbiter.
     Notice(Notice),
-    /// The arbiter has ended.
+    /// The arbiter has terminated.
     ArbiterOver,
-    /// Somebody asks for the end.
+    /// The process received a signal, usually a request to stop.
     Signal(Signal),
-    /// The command.
+    /// A status report about the command.
     Command(Fate),
-    /// The quorum log was claimed, or could not be.
+    /// The result of claiming the quorum log.
     Log(Result<Claim, LogError>),
-    /// The file system is mounted, as this kind, or could not be.
+    /// The result of mounting, with the file system type.
     Mounted(io::Result<String>),
-    /// It is unmounted, or could not be.
+    /// The result of unmounting.
     Unmounted(io::Result<()>),
-    /// It is detached after a loss, or could not be.
+    /// The result of detaching the file system after the disk was lost.
     Detached(io::Result<()>),
-    /// The mark of a hand-over was sent to it.
+    /// The result of writing the hand-over mark to the log.
     Parked(Result<(), ParkError>),
-    /// The command of `--then` has ended.
+    /// The command of `--then` has exited.
     Then(String),
 }
 
 struct Session<'a> {
     args: &'a Args,
     arbiter: Arbiter,
-    /// What is to be done with the disk.
+    /// The state machine that decides what to do with the disk.
     tenancy: Tenancy,
     printer: Printer,
-    /// How far it is, for whoever asks.
+    /// The current state, for metrics and the presence file.
     picture: &'a Picture,
     note: Option<Note>,
     manager: ServiceManager,
     heard_in: SyncSender<Heard>,
     cluster: ClusterTag,
     node: u8,
-    /// Between TERM and KILL at a loss.
+    /// Time between TERM and KILL when the disk is lost.
     loss_grace: Duration,
-    /// What the times allow for stopping.
+    /// How long the timings allow for stopping.
     stop_time: Duration,
-    /// Where the quorum log is, if there is to be one.
+    /// Access to the quorum log, if one is configured.
     log: Option<Place>,
-    /// It, once it is claimed.
+    /// The log, once claimed.
     claimed: Option<Arc<OwnedLog>>,
-    /// What was just heard of it.
+    /// The result of the log claim that is currently being handled.
     log_news: Option<Result<Arc<OwnedLog>, LogError>>,
     command: Option<Kept>,
     signalled_at: Option<Instant>,
     past: Past,
 }
 
-/// What the ending is made of, beside what the tenancy knows.
+/// The facts that determine the exit code, in addition to those that `Tenancy` records.
 #[derive(Default)]
 struct Past {
     clean_rounds: u64,
-    /// Who held the disk when it was looked at last, where the disk tells.
+    /// The holder at the last read, if the disk reports one.
     holder: Option<Reservation>,
-    /// What has kept it from the disk since.
+    /// The latest disk error since that read.
     trouble: Option<String>,
     watchdog: Option<String>,
-    /// What was wrong with the log or the file system.
+    /// The log or file system failure, if any.
     failure: Option<Failure>,
 }
 
 impl Past {
-    /// What keeps it from the disk: the last of it is the reason when nobody waits any longer.
+    /// Records the latest holder or disk error, to report as the reason if the wait expires.
     fn remember(&mut self, event: &Event) {
         if let Event::Trouble { verb, why, .. } = event {
             self.trouble = Some(format!("{verb}: {why}"));
@@ -146,7 +149,7 @@ impl Past {
     }
 }
 
-/// Runs until the arbiter has ended and nothing of the command is left.
+/// Runs until the arbiter has terminated and all the command's processes have exited.
 pub(super) fn run(
     args: &Args,
     setup: Setup,
@@ -206,13 +209,14 @@ pub(super) fn run(
     }
     session.manager.status("contending for the disk");
     session.listen(signals);
-    // It feeds the arbiter, whose threads are urgent already. A refusal is told by those.
+    // This thread feeds the arbiter, so it needs the same priority as the arbiter's threads. Those
+    // threads already report if the priority is denied.
     let _as_urgent_as_them = make_thread_urgent();
     session.main_loop(&heard, times.self_stop / 4);
     session.end(context)
 }
 
-/// What there is to do with the disk.
+/// Builds the plan for `Tenancy` from the arguments.
 fn plan(args: &Args, mode: Mode, stop_time: Duration) -> Plan {
     let mut plan = Plan::new(stop_time);
     plan.command = !args.command.is_empty();
@@ -229,7 +233,7 @@ fn plan(args: &Args, mode: Mode, stop_time: Duration) -> Plan {
 }
 
 impl Session<'_> {
-    /// Two threads that bring what they hear into the loop's one inbox.
+    /// Starts two threads that forward arbiter notices and signals to the inbox.
     fn listen(&self, signals: SigSet) {
         let notices = self.arbiter.notices();
         let heard = self.heard_in.clone();
@@ -256,7 +260,7 @@ impl Session<'_> {
             self.arbiter.feed();
             let due = self.tenancy.next_deadline();
             let left = due.map_or(feed_interval, |due| due.saturating_since(now()));
-            // The loop holds a sender itself, so what ends it is the time.
+            // The session holds a sender, so the only possible error is a timeout.
             if let Ok(heard) = heard.recv_timeout(left.min(feed_interval)) {
                 self.hear(heard);
             }
@@ -264,7 +268,7 @@ impl Session<'_> {
         }
     }
 
-    /// Tells the tenancy what has happened, and carries out what it leaves.
+    /// Passes `input` to `Tenancy` and executes the outputs.
     fn tell(&mut self, input: Input) {
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
@@ -277,7 +281,7 @@ impl Session<'_> {
         }
     }
 
-    /// What the arbiter says of the right to the disk at this moment.
+    /// Returns this node's current right to the disk, according to the arbiter.
     fn right(&self) -> Right {
         let Some(ownership) = self.arbiter.ownership() else {
             return Right::NoTerm;
@@ -309,7 +313,8 @@ impl Session<'_> {
             }
             Heard::Parked(Err(ParkError::NotOwner)) => self.tell(Input::NotMarked),
             Heard::Parked(sent) => {
-                // Whoever reads the mark may have the disk before its writer has read it back.
+                // Another node may see the mark and take the disk before this node has read the
+                // mark back.
                 let arrived = self.log.as_ref().is_some_and(Place::only_a_read_failed);
                 let error = sent.err().map(|error| error.to_string());
                 self.tell(Input::Marked { error, arrived });
@@ -319,7 +324,8 @@ impl Session<'_> {
     }
 
     fn noticed(&mut self, notice: &Notice) {
-        // What it means depends on what the disk was told before.
+        // `Tenancy` reports the stop, because its meaning depends on what was sent to the disk
+        // before.
         if let Happening::Arbitration(Event::Stopped(why)) = &notice.what {
             let (at, why) = (notice.at, why.clone());
             return self.tell(Input::Stopped { at, why });
@@ -465,14 +471,14 @@ impl Session<'_> {
         drop(self.note.take());
         match self.printer.end() {
             Some(output) => context.output = output,
-            // Whoever reads stdout stands still, and must not hold up the news of a loss.
+            // The reader of stdout is stalled. Exit now, so that it cannot delay reporting a loss.
             None => std::process::exit(i32::from(code)),
         }
         verdict
     }
 }
 
-/// A notice's own time; it may have waited in a queue since.
+/// Converts a notice's timestamp, which may be in the past because notices are queued.
 fn moment(at: Instant) -> Moment {
     clock::at(at.elapsed_since_zero())
 }

@@ -1,4 +1,4 @@
-//! What has to be there before an arbitration can start, and what to say when it is not.
+//! Prerequisites for starting an arbitration, and the errors if they are not met.
 
 use super::HANDED_OVER;
 use crate::exit::{Exit, Failure};
@@ -8,7 +8,7 @@ use nix::unistd::Pid;
 use quorum::arbiter::{LockError, StartError};
 use quorum::keeper::default_sigchld;
 
-/// Blocks the signals that ask for the end; one thread takes them.
+/// Blocks the stop and hand-over signals, so that a dedicated thread can wait for them.
 pub(in crate::arbitrate) fn block_signals() -> Result<SigSet, Failure> {
     let mut signals = SigSet::empty();
     for signal in [HANDED_OVER, Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP] {
@@ -26,7 +26,7 @@ pub(super) fn not_started(error: &StartError) -> Failure {
             Exit::Conflict,
             error.to_string(),
             match pid {
-                // What it started still has the lock.
+                // The process has exited, but its descendants still hold the lock.
                 Some(pid) if is_gone(*pid) => format!(
                     "process {pid} has ended, and what its command left behind still runs: `fuser -v {}` \
                      shows it; end that first",

@@ -1,10 +1,11 @@
-//! Fencing by fence_scsi, by its own program, on the disk of the bench: two nodes register, and the one cuts the other
-//! off. What is measured begins where Corosync has found a node dead: the agent's `off`, from its start to its end, as
-//! Pacemaker runs it.
+//! Measures fencing with the real fence_scsi agent on the benchmark's disk. Two nodes register, and
+//! one fences the other. The measurement covers the agent's whole `off` action, which Pacemaker
+//! runs once Corosync has declared a node dead.
 //!
-//! The agent always aborts the victim's commands, so it is not run where the target is said to hang in that
-//! (`--no-abort`). It knows this host by files, one for all of its disks: a host that has them is fenced by it, and nothing
-//! is run there. What a run leaves, files and keys, is removed.
+//! The agent always aborts the victim's commands, so it is skipped if the target hangs on aborts
+//! (`--no-abort`). It identifies the host by files that all its disks share. If these files exist,
+//! the host already uses fence_scsi and nothing is run. The files and keys that a run creates are
+//! removed.
 
 use super::on_path;
 use crate::bench::site::Site;
@@ -18,7 +19,8 @@ use std::time::Duration;
 
 const PROGRAM: &str = "fence_scsi";
 
-/// The agent's own, with its key and its disks. The watchdog's check resets a host that has lost its key.
+/// The agent's state files, with its key and its disks. Its watchdog check resets a host that has
+/// lost its key.
 const FILES: [&str; 2] = [
     "/var/run/cluster/fence_scsi.key",
     "/var/run/cluster/fence_scsi.dev",
@@ -28,18 +30,17 @@ const FILES: [&str; 2] = [
 const VICTIM: &str = "be0c0001";
 const WINNER: &str = "be0c0002";
 
-/// How often the victim is cut off.
+/// Number of times the victim is fenced.
 pub(super) const RUNS: u32 = 3;
 
-/// The bound on each command that cleans up.
+/// Timeout for each cleanup command.
 const BOUND: Duration = Duration::from_secs(10);
 
-/// Is it there?
 pub(super) fn is_installed() -> bool {
     on_path(PROGRAM)
 }
 
-/// The median of some fencings in seconds; or why it could not be run.
+/// Returns the median fencing time in seconds, or the reason why the agent could not run.
 pub(super) fn fencing(site: &Site, no_abort: bool) -> Result<f64, String> {
     let (victim, winner) = (site.name_of(1), site.name_of(2));
     if site.way != Way::SgIo || victim == winner {
@@ -54,7 +55,7 @@ pub(super) fn fencing(site: &Site, no_abort: bool) -> Result<f64, String> {
     let _cleaning = Cleaning { victim, winner };
     let mut took = Vec::new();
     for _ in 0..RUNS {
-        // Who was `on` last is whom the agent takes this host for.
+        // The agent assumes that this host is the node that ran `on` last.
         agent("on", victim, VICTIM)?;
         agent("on", winner, WINNER)?;
         let began = clock::since_boot();
@@ -65,7 +66,7 @@ pub(super) fn fencing(site: &Site, no_abort: bool) -> Result<f64, String> {
     Ok(took[took.len() / 2])
 }
 
-/// Each of its commands the agent bounds by itself, by 20 s.
+/// Runs the agent, which applies its own 20 s timeout to each command.
 fn agent(action: &str, disk: &str, key: &str) -> Result<(), String> {
     let mut command = Command::new(PROGRAM);
     command
@@ -84,7 +85,7 @@ fn agent(action: &str, disk: &str, key: &str) -> Result<(), String> {
     ))
 }
 
-/// Takes back what the agent has left: its keys and its files.
+/// Removes the agent's keys and files on drop.
 struct Cleaning<'a> {
     victim: &'a str,
     winner: &'a str,
@@ -93,7 +94,7 @@ struct Cleaning<'a> {
 impl Drop for Cleaning<'_> {
     fn drop(&mut self) {
         for file in FILES {
-            // It may not have come so far.
+            // The agent may not have created the file.
             let _gone = std::fs::remove_file(file);
         }
         for (disk, key) in [(self.victim, VICTIM), (self.winner, WINNER)] {
@@ -102,7 +103,8 @@ impl Drop for Cleaning<'_> {
     }
 }
 
-/// The reservation goes with its holder's key. A key that is not registered is a conflict, and nothing to do.
+/// Unregisters `key`, which also releases its reservation. If the key is not registered, the
+/// resulting conflict is ignored.
 fn unregister(disk: &str, key: &str) {
     let options = Options {
         bound: BOUND,
@@ -119,7 +121,7 @@ fn unregister(disk: &str, key: &str) {
         options: RegisterOptions::default(),
     };
     for path in disk.paths.iter_mut().filter(|_| key.is_some()) {
-        // The first tries may meet attentions.
+        // The first attempts may get unit attentions.
         for _ in 0..3 {
             let _answer = path.reservations.perform(&verb, BOUND);
         }

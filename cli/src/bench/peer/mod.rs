@@ -1,9 +1,10 @@
-//! Other systems beside ours: run here where they are installed, else their stored figures, which say that they
-//! are stored and when they were measured.
+//! Comparisons with other systems. A system is measured here if it is installed. Otherwise its
+//! stored results are shown, labelled as such and dated.
 //!
-//! sanlock is what a shared disk without reservations is arbitrated with: leases on the disk itself. Of its
-//! takeover 60 s are a watchdog's time by design, whatever its io_timeout. fence_scsi is what Pacemaker cuts a
-//! node off with: the disk refuses the victim, and Corosync has to find it dead before.
+//! sanlock arbitrates a shared disk without reservations, using leases on the disk itself. By
+//! design, its takeover includes a 60 s watchdog timeout, regardless of io_timeout. fence_scsi is a
+//! Pacemaker fence agent that makes the disk refuse the victim, after Corosync has declared it
+//! dead.
 
 mod fence_scsi;
 mod sanlock;
@@ -15,50 +16,53 @@ use crate::contest::{Contest, Heard};
 use crate::exit::Failure;
 use serde::{Deserialize, Serialize};
 
-/// Another system.
+/// A system to compare with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub(super) enum Peer {
-    /// Leases on the disk, by time alone
+    /// Purely time-based leases on the disk
     Sanlock,
     /// The fence agent of Pacemaker that preempts by persistent reservations
     FenceScsi,
 }
 
-/// A figure of another system.
+/// A measurement of another system.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Figure {
     /// The system, and how it was set up.
     pub(super) system: String,
-    /// `takeover`: from the death of the owner to the next one; `hand-over`: from asking the owner to the next one;
-    /// `fencing`: from the moment when somebody knows of the death until the disk refuses the dead.
+    /// The measured interval:
+    ///
+    /// * `takeover`: from the owner's death until the next owner.
+    /// * `hand-over`: from the request to the owner until the next owner.
+    /// * `fencing`: from detecting the death until the disk refuses the dead node.
     pub(super) what: String,
-    /// How long that took.
+    /// The length of the interval.
     pub(super) seconds: f64,
-    /// How often it was measured.
+    /// Number of samples.
     pub(super) n: u32,
     /// `here`, or `stored`.
     pub(super) measured: String,
-    /// The day of a stored figure.
+    /// The date of a stored measurement.
     pub(super) date: Option<String>,
-    /// How many times as long as the median of ours.
+    /// This time divided by our median.
     pub(super) ratio: Option<f64>,
-    /// What has to be known about it.
+    /// Caveats about the measurement.
     pub(super) note: String,
 }
 
-/// What was measured.
+/// The values of `Figure::what`.
 const TAKEOVER: &str = "takeover";
 const HAND_OVER: &str = "hand-over";
 const FENCING: &str = "fencing";
 
-/// The day of all stored figures.
+/// The date of all stored measurements.
 const STORED_ON: &str = "2026-11-22";
 
-/// Where the most of sanlock's time goes.
+/// The note that explains most of sanlock's takeover time.
 const WATCHDOG: &str = "60 s of it are a watchdog's time, by design";
 
 impl Figure {
-    /// For people: one line.
+    /// Describes the measurement in one line.
     pub(super) fn words(&self) -> String {
         let when = match &self.date {
             Some(date) => format!("stored, of {date}"),
@@ -85,7 +89,7 @@ impl Figure {
     }
 }
 
-/// The figures of these systems, beside these series.
+/// Returns the measurements of `peers`, with their ratios to `ours`.
 pub(super) fn figures(
     peers: &[Peer],
     ours: &[Series],
@@ -114,7 +118,7 @@ pub(super) fn figures(
     Ok(figures)
 }
 
-/// Hand-overs of these systems, beside ours.
+/// Returns the hand-over times of `peers`, with their ratios to `ours`.
 pub(super) fn hand_overs(peers: &[Peer], ours: &[Series]) -> Vec<Figure> {
     let ours_s = median_s(ours, &format!("{PARKED_TOLD}: next held"));
     let sanlock = peers.contains(&Peer::Sanlock).then(|| Figure {
@@ -128,7 +132,7 @@ pub(super) fn hand_overs(peers: &[Peer], ours: &[Series]) -> Vec<Figure> {
              which it has not, comes on top",
         )
     });
-    // Pacemaker's is a move of a resource, and no hand-over of a disk.
+    // Pacemaker is omitted, because it moves a resource rather than handing over a disk.
     sanlock.into_iter().collect()
 }
 
@@ -182,7 +186,7 @@ fn fence_scsi_figures(site: &Site, no_abort: bool, context: &mut Context) -> Vec
     }
 }
 
-/// Is this program to be had?
+/// Returns whether `program` is in `PATH`.
 fn on_path(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).any(|directory| directory.join(program).is_file())

@@ -1,7 +1,7 @@
-//! One takeover of sanlock, by its own program: two daemons over one file of leases; one is killed, and the
-//! other acquires the lease of the dead. As tight as it goes: io_timeout 1, and without its watchdog daemon.
+//! Measures one takeover with the real sanlock. Two daemons share a lease file; one is killed, and
+//! the other acquires its lease. Uses the fastest settings: io_timeout 1 and no watchdog daemon.
 //!
-//! A host without CAP_SYS_RESOURCE cannot start it ("cannot set the limits for memlock").
+//! sanlock cannot start without CAP_SYS_RESOURCE ("cannot set the limits for memlock").
 
 use crate::clock;
 use crate::contest::folder::Folder;
@@ -19,24 +19,24 @@ const PROGRAM: &str = "sanlock";
 /// Room for the lockspace at 0 and one lease at 1 MiB.
 const FILE_BYTES: u64 = 4 << 20;
 
-/// At io_timeout 1 a dead host is taken for dead after 68 s.
+/// Timeout for the takeover. With io_timeout 1, sanlock declares a host dead after 68 s.
 const PATIENCE: Duration = Duration::from_secs(200);
 
-/// Between two tries of whoever waits.
+/// Delay between retries.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// How long the two see each other live before one is killed: several renewals.
+/// How long both daemons run before one is killed, enough for several lease renewals.
 const LIVE: Duration = Duration::from_secs(4);
 
-/// Waits, or says that the operator wants to stop.
+/// A sleep function that fails if the operator interrupts the benchmark.
 pub(super) type Wait<'a> = &'a mut dyn FnMut(Duration) -> Result<(), Failure>;
 
-/// Is it there?
 pub(super) fn is_installed() -> bool {
     super::on_path(PROGRAM)
 }
 
-/// From SIGKILL of the owner's daemon until the other had the lease, in seconds; or why it could not be run.
+/// Returns the seconds from SIGKILL of the owner's daemon until the other daemon has the lease, or
+/// the reason why sanlock could not run.
 pub(super) fn takeover(wait: Wait<'_>) -> Result<Result<f64, String>, Failure> {
     let folder = Folder::new("sanlock")?;
     match Pair::start(folder.path()) {
@@ -169,7 +169,7 @@ impl Host {
     }
 
     fn kill(&self) {
-        // It may have ended by itself.
+        // The daemon may already have exited.
         let _gone = kill(
             Pid::from_raw(self.daemon.id().cast_signed()),
             Signal::SIGKILL,
@@ -177,7 +177,7 @@ impl Host {
     }
 }
 
-/// A daemon that has a lockspace does not end when it is asked to.
+/// Kills the processes, because a daemon with a lockspace ignores requests to exit.
 impl Drop for Pair {
     fn drop(&mut self) {
         for process in self.holder.iter_mut() {

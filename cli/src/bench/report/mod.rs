@@ -1,5 +1,5 @@
-//! One self-contained page from what a bench printed: figures as tables, their distributions and the phases of
-//! takeovers as plots. It names nothing outside of itself.
+//! Builds an HTML page from benchmark output, with tables of results and plots of distributions and
+//! takeover phases. The page references no external resources.
 
 mod page;
 mod plot;
@@ -12,7 +12,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-/// The longest file that is read.
+/// Maximum number of bytes read from an input file.
 const FILE_MAX: u64 = 1 << 28;
 
 /// `qctl bench report`.
@@ -23,10 +23,10 @@ Examples:
   qctl bench report disk.json failover.json --html all.html
       one page of several benches")]
 pub(super) struct Args {
-    /// What `qctl --json bench ...` printed
+    /// The output of `qctl --json bench ...`
     #[arg(required = true, value_name = "JSON")]
     files: Vec<PathBuf>,
-    /// The page
+    /// The HTML file to write
     #[arg(long, value_name = "FILE")]
     html: PathBuf,
 }
@@ -50,7 +50,7 @@ impl Args {
     }
 }
 
-/// Every outcome in a file of JSON lines.
+/// Reads all outcomes from a file of JSON lines.
 fn read(path: &Path) -> Result<Vec<Value>, Failure> {
     let mut text = String::new();
     File::open(path)
@@ -83,7 +83,7 @@ pub(super) fn write(path: &Path, outcomes: &[Value]) -> Result<(), Failure> {
     std::fs::write(path, page).map_err(|error| unwritable(path, &error))
 }
 
-/// Refuses a page that could not be written, before anything is measured for it.
+/// Checks that the page can be written, before any time is spent measuring.
 pub(super) fn refuse_unwritable(path: Option<&Path>) -> Result<(), Failure> {
     let Some(path) = path else {
         return Ok(());
@@ -92,7 +92,7 @@ pub(super) fn refuse_unwritable(path: Option<&Path>) -> Result<(), Failure> {
     let opened = File::options().append(true).create(true).open(path);
     opened.map_err(|error| unwritable(path, &error))?;
     if is_new {
-        // An empty page would tell of a measurement that has not begun.
+        // Do not leave an empty page for a measurement that has not started.
         drop(std::fs::remove_file(path));
     }
     Ok(())

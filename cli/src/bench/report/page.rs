@@ -1,4 +1,4 @@
-//! The page: what every bench found, with its plots in place.
+//! Renders each benchmark's results as HTML, with inline plots.
 
 use super::plot;
 use crate::bench::conditions::Conditions;
@@ -11,7 +11,7 @@ table{border-collapse:collapse;margin:1em 0}td,th{padding:.25em .8em;border-bott
 td:first-child,th:first-child{text-align:left}.bad{color:#b00020;font-weight:bold}.faint{color:#666}\
 svg{max-width:100%;height:auto}";
 
-/// The whole page.
+/// Renders the whole page.
 pub(super) fn page(outcomes: &[Outcome]) -> Result<String, String> {
     let mut html =
         String::from("<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">");
@@ -152,7 +152,7 @@ fn figures(html: &mut String, series: &[Series]) {
     html.push_str("</table>\n");
 }
 
-/// The units of what is worth a distribution, in order.
+/// Returns, in order, the units of the series that have enough samples for a distribution.
 fn units(series: &[Series]) -> Vec<String> {
     let mut units = Vec::new();
     for series in series {
@@ -168,7 +168,7 @@ fn put(html: &mut String, text: std::fmt::Arguments<'_>) {
     let _always_fits = html.write_fmt(text);
 }
 
-/// Text as HTML: a disk names itself, and may name itself anything.
+/// Escapes text for HTML. The names that a disk reports are untrusted.
 fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {

@@ -1,4 +1,4 @@
-//! The plots, as SVG: distributions, and takeovers by their phases.
+//! SVG plots of distributions and takeover phases.
 
 use crate::bench::series::Series;
 use crate::contest::phases::NAMES;
@@ -6,7 +6,7 @@ use plotters::prelude::*;
 
 const SIZE: (u32, u32) = (960, 420);
 
-/// Told apart in print and by the colour-blind (Okabe and Ito).
+/// The Okabe-Ito palette, distinguishable in print and by colour-blind readers.
 const COLOURS: [RGBColor; 8] = [
     RGBColor(0, 114, 178),
     RGBColor(230, 159, 0),
@@ -22,13 +22,13 @@ fn colour(index: usize) -> RGBColor {
     COLOURS[index % COLOURS.len()]
 }
 
-/// A takeover by its phases.
+/// A bar that shows the phases of one takeover.
 pub(super) struct Bar {
     name: String,
     lengths: [f64; NAMES.len()],
 }
 
-/// For each series of takeovers its median, phase by phase, and its slowest run.
+/// Returns two bars for each series of takeovers: the median of each phase, and the slowest run.
 pub(super) fn bars(series: &[Series]) -> Vec<Bar> {
     let mut bars = Vec::new();
     for series in series {
@@ -64,7 +64,7 @@ pub(super) fn bars(series: &[Series]) -> Vec<Bar> {
     bars
 }
 
-/// Bars from left to right, one below the other.
+/// Draws a horizontal stacked bar chart.
 pub(super) fn waterfall(bars: &[Bar]) -> Result<String, String> {
     let longest = bars
         .iter()
@@ -125,7 +125,7 @@ pub(super) fn waterfall(bars: &[Bar]) -> Result<String, String> {
     Ok(svg)
 }
 
-/// The same over a linear and a logarithmic axis, whose charts have different types.
+/// Draws the curves. This is a macro because linear and logarithmic charts have different types.
 macro_rules! draw_curves {
     ($chart:ident, $curves:ident, $unit:ident) => {
         $chart
@@ -157,7 +157,7 @@ macro_rules! draw_curves {
     };
 }
 
-/// What share of the samples is not above a value.
+/// Draws the cumulative distribution of each series.
 pub(super) fn distribution(series: &[&Series], unit: &str) -> Result<String, String> {
     let sorted: Vec<(usize, &str, Vec<f64>)> = series
         .iter()
@@ -191,7 +191,7 @@ pub(super) fn distribution(series: &[&Series], unit: &str) -> Result<String, Str
             .margin(10)
             .x_label_area_size(40)
             .y_label_area_size(50);
-        // Round trips spread over decades.
+        // Round-trip times span several orders of magnitude.
         if unit == "us" && least > 0.0 && most > least {
             let x = (least..most).log_scale();
             let mut chart = builder
@@ -211,7 +211,7 @@ pub(super) fn distribution(series: &[&Series], unit: &str) -> Result<String, Str
     Ok(svg)
 }
 
-/// A step for each sample.
+/// Returns the points of a curve with one step per sample.
 fn steps(values: &[f64]) -> Vec<(f64, f64)> {
     let count = values.len();
     let share = |rank: usize| rank as f64 / count as f64;

@@ -8,11 +8,13 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-/// A file that only this user can read, and that leads a browser to the link. It is removed when this is dropped.
+/// A file that redirects a browser to the link. Only this user can read it, and it is removed on
+/// drop.
 pub(super) struct Opened(PathBuf);
 
 impl Opened {
-    /// Starts the browser. None where there is no desktop: the link has been printed as well.
+    /// Starts the browser. Returns `None` if there is no desktop, in which case the user still has
+    /// the printed link.
     pub(super) fn show(link: &str) -> Option<Self> {
         env::var_os("WAYLAND_DISPLAY").or_else(|| env::var_os("DISPLAY"))?;
         let folder = PathBuf::from(env::var_os("XDG_RUNTIME_DIR")?);
@@ -22,7 +24,7 @@ impl Opened {
         let (mut file, opened) = (file.ok()?, Self(path));
         let refresh = format!(r#"<meta http-equiv="refresh" content="0;url={link}">"#);
         writeln!(file, "<!doctype html><title>qctl console</title>{refresh}").ok()?;
-        // In a process group of its own the browser outlives ^C.
+        // A separate process group lets the browser survive ^C.
         let mut opener = Command::new("xdg-open")
             .arg(&opened.0)
             .stdin(Stdio::null())
@@ -38,7 +40,7 @@ impl Opened {
 
 impl Drop for Opened {
     fn drop(&mut self) {
-        // The link in a file that remains expires.
+        // A leftover file is harmless, because its link expires.
         drop(fs::remove_file(&self.0));
     }
 }

@@ -1,4 +1,4 @@
-//! `qctl console`: the page, on the loopback of the computer where it is typed.
+//! `qctl console`: serves the web console on the local machine's loopback address.
 
 mod browser;
 mod way;
@@ -16,7 +16,7 @@ use std::sync::mpsc::{self, SyncSender};
 use std::time::Duration;
 use way::{News, Way};
 
-/// The pause between two looks at whether the node still answers.
+/// Interval between checks that the node still responds.
 const TURN: Duration = Duration::from_millis(500);
 
 /// `qctl console`.
@@ -33,16 +33,16 @@ Examples:
   qctl console                      on a machine of the cluster
   qctl console --read-only          for a wall display")]
 pub(crate) struct Args {
-    /// With --ssh: how ssh reaches the other machines, where that cannot be guessed
+    /// With --ssh: the ssh destinations of the other machines, if they cannot be guessed
     #[arg(long, value_name = "HOSTS", value_delimiter = ',')]
     fallback: Vec<String>,
-    /// The port on 127.0.0.1; a free one without it
+    /// The port on 127.0.0.1 (default: any free port)
     #[arg(long, value_name = "PORT")]
     port: Option<u16>,
     /// Refuse every change
     #[arg(long)]
     read_only: bool,
-    /// Only print the link, and start no browser
+    /// Only print the link; do not start a browser
     #[arg(long)]
     no_open: bool,
     #[command(flatten)]
@@ -50,7 +50,7 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// Serves the page until a signal ends the program.
+    /// Serves the console until a signal terminates the program.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let mut way = self.connect(context)?;
         let own = self.host.places().socket();
@@ -72,7 +72,7 @@ impl Args {
             let keys = "the link works once; Enter prints another one, ^C ends the console";
             context.output.message(keys);
         }
-        // This end stays open, so the end of the input does not end the waits below.
+        // Keep a sender here, so that the waits below still block after stdin reaches EOF.
         let (enter, entered) = mpsc::sync_channel(0);
         let of_reader = enter.clone();
         std::thread::spawn(move || read_lines(&of_reader));
@@ -100,7 +100,7 @@ impl Args {
         }
     }
 
-    /// Makes sure that a service answers: through ssh, or on this machine.
+    /// Checks that a service responds, either through ssh or on this machine.
     fn connect(&self, context: &Context) -> Result<Option<Way>, Failure> {
         match &context.global.ssh {
             Some(destination) => Way::open(&self.host, destination, &self.fallback).map(Some),
@@ -120,9 +120,9 @@ fn link(gateway: &Gateway) -> Result<String, Failure> {
     })
 }
 
-/// Reports each line on standard input, until that ends.
+/// Sends a notification for each line on standard input, until EOF.
 fn read_lines(enter: &SyncSender<()>) {
-    // In the background of a shell a read now fails, where it would stop the whole program.
+    // With SIGTTIN blocked, a read in a background job fails instead of stopping the whole program.
     let _unblocked = SigSet::from_iter([Signal::SIGTTIN]).thread_block();
     loop {
         match io::stdin().lock().skip_until(b'\n') {

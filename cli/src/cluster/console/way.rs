@@ -1,4 +1,4 @@
-//! The way from the console to one node, and to another one when that stops answering.
+//! The console's connection to a node, with failover to another node if it stops responding.
 
 use crate::cluster::host::{Host, LOOK_MAX};
 use crate::cluster::ssh::{Tunnel, check_destination};
@@ -10,13 +10,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// A node that has not answered a trivial request in this time, and in the client's grace, counts as dead.
+/// Timeout for a trivial request. A node that exceeds it and the client's grace period is
+/// considered dead.
 const PROBE_MAX: Duration = Duration::from_millis(500);
 
-/// The list of nodes is read anew this often, while somebody looks.
+/// Interval between refreshes of the node list while the console is being viewed.
 const LEARN_EVERY: Duration = Duration::from_secs(60);
 
-/// After no node has answered, ssh is tried again after this time.
+/// Delay before ssh is retried when no node responds.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// An ssh connection to a node, and what is needed to replace it.
@@ -24,23 +25,23 @@ pub(super) struct Way {
     tunnel: Tunnel,
     /// The socket of the service on every node.
     remote: PathBuf,
-    /// What the user has typed, and the node that answered there.
+    /// The destination that the user gave, and the name of the node that it reached.
     first: (String, String),
     /// The destinations that the user has named for the other nodes.
     fallbacks: Vec<String>,
     /// The last status, without its groups.
     known: Status,
     learn_at: Instant,
-    /// When ssh is tried again, while no node answers.
+    /// When to retry ssh, while no node responds.
     retry_at: Option<Instant>,
 }
 
-/// What has come of a look at the connection.
+/// The result of a connection check.
 pub(super) enum News {
     None,
-    /// The first node has stopped answering, and the second one answers now.
+    /// The first node stopped responding, and the connection now uses the second.
     Switched(String, String),
-    /// No node answers; these destinations were tried.
+    /// No node responds. Contains the destinations that were tried.
     Lost(Vec<String>),
 }
 
@@ -74,7 +75,7 @@ impl Way {
         self.tunnel.socket()
     }
 
-    /// Looks whether the node answers, and connects to another one if it does not.
+    /// Checks that the node responds, and connects to another one if it does not.
     pub(super) fn mend(&mut self) -> News {
         let probe = AdminClient::new(self.socket()).ask(&GetWaiting::default(), PROBE_MAX);
         if probe.is_ok() {
@@ -116,7 +117,8 @@ fn status(tunnel: &Tunnel) -> Result<Status, AdminError> {
     Ok(status)
 }
 
-/// A short name may lead to a machine of another cluster, whose groups must not appear under the same buttons.
+/// Returns whether both statuses are from the same cluster. A short host name may resolve to a node
+/// of another cluster, whose groups must not appear in this console.
 fn is_same_cluster(known: &Status, found: &Status) -> bool {
     let is_known = |node: &NodeStatus| {
         let mut all = known.nodes.iter();
@@ -126,8 +128,8 @@ fn is_same_cluster(known: &Status, found: &Status) -> bool {
     known.cluster == found.cluster && nodes.any(|node| node.name == found.seen_by && is_known(node))
 }
 
-/// Where ssh looks for a node, in this order. Without fallbacks each node is named as the user has named the first one,
-/// and the nodes that were known to be offline, and the one that has just failed, come last.
+/// Returns the ssh destinations to try, in order. Without fallbacks, they follow the pattern of the
+/// user's original destination, and offline nodes and the node that just failed come last.
 fn destinations(
     (typed, first): &(String, String),
     fallbacks: &[String],
@@ -145,8 +147,8 @@ fn destinations(
     named.collect()
 }
 
-/// The destination for `node`, given that `typed` leads to `model`: the same user, domain and port, or its address in
-/// the same network.
+/// Derives the destination for `node` from `typed`, which reaches `model`. Uses the same user,
+/// domain and port, or the node's address in the same network.
 fn alike(typed: &str, model: &NodeStatus, node: &NodeStatus) -> String {
     if node.name == model.name {
         return typed.to_owned();

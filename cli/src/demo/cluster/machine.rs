@@ -1,4 +1,4 @@
-//! A machine that is played: folders of its own, an initiator name, an address on the loopback.
+//! A simulated machine with its own directories, initiator name and loopback address.
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -7,7 +7,8 @@ use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// The variable by which every process of a machine is known: its service, its monitor, and what that runs.
+/// The environment variable that identifies a machine's processes: its service, its monitor and the
+/// monitor's children.
 const MARK: &str = "QCTL_HOST_FILES";
 
 /// One machine.
@@ -15,7 +16,7 @@ const MARK: &str = "QCTL_HOST_FILES";
 pub(super) struct Machine {
     pub(super) name: &'static str,
     folder: PathBuf,
-    /// Where it listens for heartbeats; records have the port after that.
+    /// The address for heartbeats. Records use the next port.
     pub(super) address: String,
 }
 
@@ -28,7 +29,7 @@ impl Machine {
         }
     }
 
-    /// Runs `qctl` there; its exit code, and what it printed.
+    /// Runs `qctl` on this machine and returns its exit code and output.
     pub(super) fn run(&self, words: &[&str], input: Option<&str>) -> Result<(i32, String), String> {
         let mut child = Command::new("/proc/self/exe")
             .args(words)
@@ -45,7 +46,7 @@ impl Machine {
             .spawn()
             .map_err(|why| why.to_string())?;
         if let Some(mut stdin) = child.stdin.take() {
-            // A command that reads nothing closes it.
+            // A command that does not read its input may already have closed the pipe.
             let _unread = stdin.write_all(input.unwrap_or_default().as_bytes());
         }
         let output = child.wait_with_output().map_err(|why| why.to_string())?;
@@ -54,9 +55,9 @@ impl Machine {
         Ok((output.status.code().unwrap_or(-1), text))
     }
 
-    /// Ends everything of the machine at once, and without a word.
+    /// Kills all of the machine's processes without warning.
     pub(super) fn power_off(&self) {
-        // Whatever a keeper still starts meanwhile is found in the next round.
+        // Repeat, because a keeper may start more processes in the meantime.
         for _ in 0..20 {
             let there = self.processes();
             if there.is_empty() {
@@ -69,7 +70,7 @@ impl Machine {
         }
     }
 
-    /// The service of the machine stands still, or goes on; what it keeps running does not notice.
+    /// Suspends or resumes the machine's service process, without signalling its resources.
     pub(super) fn pause_service(&self, still: bool) {
         let signal = if still {
             Signal::SIGSTOP
@@ -104,7 +105,7 @@ impl Machine {
     }
 }
 
-/// A port that is free now, with the one after it.
+/// Returns the first of two consecutive ports that are currently free.
 fn two_free_ports() -> u16 {
     let first_of_two = || {
         let one = UdpSocket::bind("127.0.0.1:0").ok()?;

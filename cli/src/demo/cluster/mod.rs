@@ -1,13 +1,14 @@
-//! `qctl demo cluster`: three machines, one shared disk and then three, and a service that moves.
+//! `qctl demo cluster`: three machines, one shared disk and later three, and a service that moves.
 //!
-//! The disk is emulated; the machines are real processes on the loopback, each with folders of its own. What is printed are
-//! the very commands that an operator types, with what they say. The service itself is the witness: it writes its life every
-//! few milliseconds into one file for all machines, and the demo judges by that.
+//! The disks are emulated. The machines are real processes on loopback, each with its own
+//! directories. The demo prints the exact commands that an operator would type, and their output.
+//! Every few milliseconds, the demo's service appends a heartbeat to a file that all machines
+//! share, and the checks evaluate that file.
 //!
-//! | module | what it is |
+//! | module | contents |
 //! |---|---|
-//! | [`machine`] | a machine that is played: its commands, its power |
-//! | [`witness`] | the service, and what its file shows |
+//! | [`machine`] | a simulated machine: running commands, cutting power |
+//! | [`workload`] | the demo's service, and the analysis of its file |
 
 mod machine;
 mod witness;
@@ -24,9 +25,9 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use witness::Lives;
 
-/// So long an act may take.
+/// Timeout for each wait in the demo.
 const ACT_MAX: Duration = Duration::from_secs(20);
-/// The disk says nothing for so long.
+/// How long the disk is made unresponsive.
 const SILENCE: Duration = Duration::from_secs(4);
 
 /// `qctl demo cluster`.
@@ -35,13 +36,13 @@ const SILENCE: Duration = Duration::from_secs(4);
 Needs no disk and no root, and takes about half a minute. Ends with 0 when every
 check passed, else with 36.")]
 pub(crate) struct Args {
-    /// Be the service of the demo, and write into this file
+    /// Run as the demo's service, and write heartbeats to this file
     #[arg(long, value_name = "FILE", hide = true)]
     witness: Option<PathBuf>,
 }
 
 impl Args {
-    /// Plays, and judges.
+    /// Runs the demo and evaluates its checks.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         if let Some(file) = self.witness {
             return witness::live(&file);
@@ -50,7 +51,7 @@ impl Args {
         let target = Served::start(folder.path())?;
         let serve = |name: &str| {
             let place = folder.path().join(name);
-            // Serving the disk reports a folder that is missing.
+            // If the directory cannot be created, starting the target reports the error.
             let _made = std::fs::create_dir(&place);
             Served::start(&place)
         };
@@ -201,7 +202,7 @@ impl Play<'_> {
         Ok(())
     }
 
-    /// Waits until the service lives on another machine than this one, and says on which.
+    /// Waits until the service runs on a machine other than `before`, and returns that machine.
     fn runs_elsewhere(&mut self, before: &str, name: &'static str) -> Act<String> {
         let is_elsewhere = |play: &Self| play.lives().last_on().is_some_and(|now| now != before);
         self.wait_for("web to run elsewhere", is_elsewhere)?;
@@ -235,7 +236,7 @@ impl Play<'_> {
         });
     }
 
-    /// Runs a command as an operator of that machine, and prints both.
+    /// Runs a command on `machine`, and prints the command and its output.
     fn type_on(&mut self, machine: &Machine, words: &[&str], input: Option<&str>) -> Act<String> {
         let (code, text) = machine.run(words, input)?;
         let [second, third] = &self.more;
@@ -252,7 +253,7 @@ impl Play<'_> {
             output: short(text.clone()),
             code,
         })?;
-        // A cluster that lacks a machine says so with 36.
+        // `qctl status` exits with 36 while a machine is missing.
         if code == 0 || (code == 36 && words == ["status"]) {
             Ok(text)
         } else {
@@ -294,7 +295,7 @@ impl Play<'_> {
     }
 }
 
-/// What is printed.
+/// An item of the demo's output.
 enum Line {
     Act(String),
     Typed {

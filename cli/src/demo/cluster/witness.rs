@@ -1,4 +1,5 @@
-//! The demo's service: it writes its life into one file for all machines, and the file shows whether two ever lived at once.
+//! The demo's service. It appends heartbeats to a file that all machines share, which shows whether
+//! two instances ever ran at once.
 
 use crate::clock;
 use crate::exit::{Exit, Failure};
@@ -7,10 +8,10 @@ use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
-/// So often it writes.
+/// Interval between heartbeats.
 const BEAT: Duration = Duration::from_millis(2);
 
-/// Lives until it is ended.
+/// Writes heartbeats until the process is terminated.
 pub(super) fn live(file: &Path) -> Result<Exit, Failure> {
     let cannot = |why: std::io::Error| {
         Failure::new(
@@ -28,14 +29,14 @@ pub(super) fn live(file: &Path) -> Result<Exit, Failure> {
     let pid = std::process::id();
     loop {
         let at = clock::since_boot().as_micros();
-        // One write for a line: lines of two lives are never mixed.
+        // Use one write per line, so that lines from two instances never interleave.
         let line = format!("{at} {pid} {node}\n");
         file_of_all.write_all(line.as_bytes()).map_err(cannot)?;
         std::thread::sleep(BEAT);
     }
 }
 
-/// One moment of a life.
+/// One heartbeat of an instance.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Beat {
     at: Duration,
@@ -43,7 +44,7 @@ struct Beat {
     node: String,
 }
 
-/// What the file shows.
+/// The heartbeats read from the file.
 pub(super) struct Lives(Vec<Beat>);
 
 impl Lives {
@@ -60,14 +61,14 @@ impl Lives {
         Self(text.lines().filter_map(beat).collect())
     }
 
-    /// Only what came within this time before now, and the last moment before it.
+    /// Returns the heartbeats of the last `span`, and the one just before them.
     pub(super) fn since(&self, span: Duration) -> Self {
         let from = clock::since_boot().saturating_sub(span);
         let first = self.0.partition_point(|beat| beat.at < from);
         Self(self.0[first.saturating_sub(1)..].to_vec())
     }
 
-    /// How often another life took over.
+    /// Returns how many times a different instance took over.
     pub(super) fn changes(&self) -> usize {
         let changes = self.0.windows(2).filter(|two| two[0].pid != two[1].pid);
         changes.count()
@@ -77,7 +78,7 @@ impl Lives {
         self.0.last().map(|beat| beat.node.as_str())
     }
 
-    /// The longest time without a sign of life.
+    /// Returns the longest gap between heartbeats.
     pub(super) fn longest_gap(&self) -> Duration {
         let gaps = self
             .0
@@ -86,7 +87,7 @@ impl Lives {
         gaps.max().unwrap_or_default()
     }
 
-    /// The time between the last two lives.
+    /// Returns the gap between the last two instances.
     pub(super) fn last_gap(&self) -> Duration {
         let mut changes = self.0.windows(2).filter(|two| two[0].pid != two[1].pid);
         changes
@@ -94,7 +95,8 @@ impl Lives {
             .map_or(Duration::ZERO, |two| two[1].at.saturating_sub(two[0].at))
     }
 
-    /// Two lives at one time, if there ever were: a life that goes on after another has begun.
+    /// Describes the first overlap, if any, where an instance kept running after another had
+    /// started.
     pub(super) fn overlap(&self) -> Option<String> {
         let mut ended: Vec<u32> = Vec::new();
         for two in self.0.windows(2) {

@@ -1,4 +1,4 @@
-//! Reading and writing blocks over the nexus that is tested.
+//! Reads and writes blocks over the nexus under test.
 
 use super::moved::Moved;
 use super::node;
@@ -10,7 +10,7 @@ use scsi::wire::cdb::{Access, BlockRange, Command};
 use scsi::wire::status::Status;
 use std::ops::Range;
 
-/// The most that one read moves: what every adapter takes.
+/// Maximum size of one read, small enough for every adapter.
 const TRANSFER_BYTES_MAX: usize = 64 * 1024;
 
 /// The first and the last bytes of a disk, up to [`content::WINDOW_BYTES`] of each.
@@ -21,7 +21,7 @@ pub(super) struct Ends {
 }
 
 impl Ends {
-    /// Reads them.
+    /// Reads both ends of the disk.
     pub(super) fn read(session: &mut Session, met: &mut Vec<Met>) -> Result<Self, Moved> {
         let block_bytes = block_bytes(session)?;
         let count = session.disk.identity.block_count.unwrap_or(0);
@@ -33,7 +33,7 @@ impl Ends {
         })
     }
 
-    /// What they say is on the disk.
+    /// Returns the kinds of content recognised in these bytes.
     pub(super) fn content(&self) -> Vec<&'static str> {
         content::found(&self.head, &self.tail, self.disk_bytes)
     }
@@ -115,10 +115,10 @@ pub(super) fn write(
 /// Flushes the disk's write cache.
 pub(super) fn flush(session: &mut Session, path: usize) -> Moved {
     if node(session, path).is_some() {
-        // The kernel has flushed behind the write.
+        // The kernel already flushed after the write.
         return Moved::Done;
     }
-    // All of it, as the log asks: some targets do not take a part.
+    // Flush the whole disk, as the log does, because some targets reject a partial range.
     let command = Command::SynchronizeCache {
         range: BlockRange::new(0, 0),
         immediate: false,
@@ -126,14 +126,14 @@ pub(super) fn flush(session: &mut Session, path: usize) -> Moved {
     execute(session, path, &command, Data::None, 0)
 }
 
-/// The block node to use where a path carries no plain commands.
+/// Returns the block device to use if the path cannot send plain commands.
 fn node(session: &Session, path: usize) -> Option<String> {
     let path = &session.disk.paths[path];
     path.device.is_none().then(|| path.name.clone())
 }
 
 fn offset(lba: u64, block_bytes: usize) -> u64 {
-    // The block is one that the disk has, and no disk has 2^64 bytes.
+    // Never saturates: the block exists on the disk, and no disk has 2^64 bytes.
     lba.saturating_mul(u64::try_from(block_bytes).unwrap_or(u64::MAX))
 }
 
@@ -173,7 +173,7 @@ fn execute(
     }
 }
 
-/// A pending attention would answer in the command's place: it is drained, and noted.
+/// Drains and records pending attentions, which would otherwise make the next command fail.
 fn drain(session: &mut Session, path: usize, met: &mut Vec<Met>) {
     let exchange = session.perform(path, &Verb::TestUnitReady);
     session.note(path, &exchange, met);

@@ -1,4 +1,5 @@
-//! What a disk says of its write cache. Nothing relies on it: every durable write is followed by SYNCHRONIZE CACHE.
+//! A disk's reported write cache settings. They are informational only, because every durable write
+//! is followed by SYNCHRONIZE CACHE.
 
 use crate::disk::session::Session;
 use scsi::device::Data;
@@ -10,15 +11,16 @@ use serde_json::{Value, json};
 /// The Caching mode page (SBC-3).
 const CACHING: u8 = 0x08;
 
-/// An attention that came up since the last command takes the place of the answer once.
+/// Number of attempts. The first may return a pending unit attention instead of the data.
 const ATTEMPTS: usize = 2;
 
-/// What it says; none where it does not, or where this way to it cannot ask.
+/// The cache settings. A field is `None` if the disk does not report it or the transport cannot
+/// query it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Cache {
-    /// WCE: a write may be answered from a volatile cache.
+    /// WCE: a write may be acknowledged while it is only in a volatile cache.
     is_on: Option<bool>,
-    /// DPOFUA: it takes writes that go past the cache.
+    /// DPOFUA: the disk supports writes that bypass the cache.
     has_fua: Option<bool>,
 }
 

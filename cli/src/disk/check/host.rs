@@ -13,13 +13,13 @@ use scsi::disk::Way;
 use scsi::reservation::{Answer, Attention, Key, ReservationType, ResetScope, Verb};
 use serde::{Deserialize, Serialize};
 
-/// A host, as far as a check needs it.
+/// A host that takes part in a check.
 pub(super) trait Host {
     /// Carries out one request.
     fn ask(&mut self, request: &Request) -> Response;
 }
 
-/// What a host is asked to do. Keys are numbers, and types are their SCSI codes.
+/// A request to a host. Keys are numbers, and types are their SCSI codes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Request {
@@ -33,7 +33,7 @@ pub(super) enum Request {
         aptpl: bool,
         preempt: Command,
     },
-    /// Remove the keys of checks from every path.
+    /// Remove the test keys from every path.
     Unregister { aptpl: bool },
     /// Succeed if the disk lists this key.
     FindKey(u64),
@@ -72,7 +72,7 @@ pub(super) enum Command {
     LunReset,
 }
 
-/// How a request ended.
+/// The outcome of a request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Status {
@@ -83,17 +83,17 @@ pub(super) enum Status {
     Failed(String),
 }
 
-/// The answer to a request.
+/// The response to a request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Response {
     pub(super) status: Status,
-    /// How long it took on that host, without the time to reach the host.
+    /// Execution time on the host in microseconds, excluding the time to reach the host.
     pub(super) took_us: u64,
     /// The attentions that were drained: path, ASC and ASCQ.
     attentions: Vec<(String, u8, u8)>,
 }
 
-/// A host and its way to the disk, for the report.
+/// A host and its paths to the disk, for the report.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Description {
     pub(super) host: String,
@@ -101,7 +101,7 @@ pub(super) struct Description {
     pub(super) qctl: String,
     pub(super) disk: String,
     pub(super) paths: Vec<PathDescription>,
-    /// Why the paths above are not all that the host has.
+    /// Why `paths` does not list all of the host's paths.
     pub(super) incomplete: Option<String>,
 }
 
@@ -143,7 +143,7 @@ impl Description {
 }
 
 impl Command {
-    /// REGISTER. `None` stands for key 0.
+    /// Builds a REGISTER. `None` stands for key 0.
     pub(super) const fn register(existing: Option<Key>, new: Option<Key>, aptpl: bool) -> Self {
         Self::Register {
             existing: Key::to_wire(existing),
@@ -175,7 +175,7 @@ impl Command {
         }
     }
 
-    /// The verb, or `None` if a key or a type is invalid.
+    /// Converts the command to a `Verb`, or returns `None` if a key or a type is invalid.
     fn verb(self) -> Option<Verb> {
         let kind = ReservationType::from_scsi_code;
         Some(match self {
@@ -215,7 +215,7 @@ impl Command {
 }
 
 impl Status {
-    /// What happened, as the reason of a point.
+    /// Describes the outcome, as the reason in a check result.
     pub(super) fn words(&self) -> String {
         match self {
             Self::Done => "it was done".to_owned(),
@@ -241,7 +241,7 @@ impl From<Failure> for Status {
 }
 
 impl Response {
-    /// The response to a request that did not reach the host.
+    /// Returns the response for a request that did not reach the host.
     pub(super) const fn failed(why: String) -> Self {
         Self {
             status: Status::Failed(why),
@@ -250,7 +250,7 @@ impl Response {
         }
     }
 
-    /// Adds the attentions to `met`, and returns the status.
+    /// Appends the drained attentions to `attentions`, and returns the status.
     pub(super) fn noted_in(self, met: &mut Vec<Met>) -> Status {
         met.extend(self.attentions.into_iter().map(|(path, asc, ascq)| Met {
             path,
@@ -270,7 +270,7 @@ pub(super) struct Local<'a> {
 }
 
 impl<'a> Local<'a> {
-    /// Reads the block.
+    /// Creates the local side and saves the block's current content.
     pub(super) fn new(session: &'a mut Session, lba: u64) -> Result<Self, Failure> {
         let mut met = Vec::new();
         let original = blocks::read(session, 0, lba, 1, &mut met)

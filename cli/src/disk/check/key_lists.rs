@@ -16,10 +16,11 @@ const CLAIM: &str = "READ KEYS and READ FULL STATUS list the same keys";
 /// Room for 4095 keys, which is more than READ FULL STATUS can list.
 const ALLOCATION_BYTES: u16 = 32 * 1024;
 
-/// Other hosts may register between the reads, so a difference counts only if it shows this often.
+/// Number of comparisons that must all differ, because other hosts may register between the reads.
 const ROUNDS: usize = 3;
 
-/// Returns the point, or `None` if the disk has no registration or only one of the two commands.
+/// Compares the two lists. Returns `None` if the disk has no registration or supports only one of
+/// the two commands.
 pub(super) fn compare(session: &mut Session) -> Option<Point> {
     session.disk.paths[0].device.as_ref()?;
     let mut point = None;

@@ -1,4 +1,4 @@
-//! Finds and removes the keys of checks, which [`temporary_key`] makes.
+//! Finds and removes test keys, which checks create with [`temporary_key`].
 
 use crate::disk::own::Own;
 use crate::disk::session::Session;
@@ -10,8 +10,8 @@ fn is_ours(key: Key) -> bool {
     temporary_key::is_mark(key) || temporary_key::is_temporary(key)
 }
 
-/// Removes every key of a check: this host's by unregistering them, those of other nexuses by preempting
-/// them. Returns the keys that are left. `aptpl` is the state that the disk is left in.
+/// Removes all test keys, by unregistering this host's and preempting those of other nexuses.
+/// Returns the keys that remain. `aptpl` is the APTPL state to leave the disk in.
 pub(super) fn clean_up(session: &mut Session, aptpl: bool) -> Result<Vec<Key>, Failure> {
     unregister_own(session, aptpl)?;
     let state = session.read()?.state;
@@ -33,14 +33,15 @@ pub(super) fn clean_up(session: &mut Session, aptpl: bool) -> Result<Vec<Key>, F
             kind,
             abort: false,
         };
-        // One that is gone by itself meanwhile conflicts; what is left is read below.
+        // Preempting a key that has since disappeared causes a conflict. Ignore it, because the
+        // remaining keys are read below.
         session.perform(0, &preempt);
     }
     send(session, 0, register(Some(key), None, aptpl))?;
     Ok(ours(&session.read()?.state))
 }
 
-/// Unregisters every path of this host that has a check's key.
+/// Unregisters every path of this host that has a test key.
 pub(super) fn unregister_own(session: &mut Session, aptpl: bool) -> Result<(), Failure> {
     let reading = session.read()?;
     let mut mine = Vec::new();
@@ -55,7 +56,8 @@ pub(super) fn unregister_own(session: &mut Session, aptpl: bool) -> Result<(), F
     for (path, key) in mine {
         send(session, path, register(Some(key), None, aptpl))?;
     }
-    // Whose they are is not told: the disk refuses those of others with a conflict.
+    // The disk does not report who registered these keys, so try each. Another host's key only
+    // causes a conflict.
     perhaps.sort_unstable();
     perhaps.dedup();
     for key in perhaps {
@@ -66,7 +68,7 @@ pub(super) fn unregister_own(session: &mut Session, aptpl: bool) -> Result<(), F
     Ok(())
 }
 
-/// The keys of checks that are registered.
+/// Returns the registered test keys.
 pub(super) fn ours(state: &PersistentState) -> Vec<Key> {
     state
         .registrations
@@ -76,7 +78,7 @@ pub(super) fn ours(state: &PersistentState) -> Vec<Key> {
         .collect()
 }
 
-/// Sends one verb; a refusal is a failure.
+/// Sends one command, and fails if the disk refuses it.
 pub(super) fn send(session: &mut Session, path: usize, verb: Verb) -> Result<(), Failure> {
     // Releasing through one path raises an attention on the others.
     let drained = session.perform(path, &Verb::TestUnitReady);

@@ -1,4 +1,5 @@
-//! How long a reading takes, its tail, how late this host's own timers are meanwhile, and which set of times that allows.
+//! Measures the latency of state reads and of this host's timers, and determines which timing
+//! profiles they support.
 
 use crate::bench::witness::Witness;
 use crate::clock;
@@ -10,36 +11,37 @@ use scsi::reservation::Verb;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Enough that the 99th percentile is a measured value and not the maximum.
+/// Number of samples, enough for the 99th percentile to differ from the maximum.
 const SAMPLES: usize = 200;
 
-/// A slow disk gets fewer samples: nobody waits minutes for them.
+/// Time limit for sampling, so that a slow disk gets fewer samples instead of taking minutes.
 const TOTAL_MAX: Duration = Duration::from_secs(10);
 
-/// A fast disk is read within milliseconds, and a host shows how late it is only in the course of time.
+/// Minimum time to observe the timers. Sampling a fast disk takes only milliseconds, which is too
+/// short to reveal timer delays.
 const WATCHED_MIN: Duration = Duration::from_millis(500);
 
-/// Round trips of the reading that a defence round makes.
+/// Round-trip times of the state read that a defence round performs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Latency {
-    /// Sorted.
+    /// The round-trip times, in ascending order.
     samples: Vec<Duration>,
-    /// The latest that one of this host's timers came meanwhile.
+    /// This host's worst timer delay during the measurement.
     lateness: Duration,
 }
 
-/// Whether a set of times stands on a disk this slow.
+/// Whether a timing profile is valid at the measured latency.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Carried {
     profile: Profile,
     mode: Mode,
-    /// The inequality with the least room, and the room.
+    /// The timing inequality with the least slack, which is in `slack_us`.
     tightest: &'static str,
     slack_us: i64,
 }
 
 impl Latency {
-    /// Measures one verb over the first path.
+    /// Measures one command over the first path.
     pub(super) fn measure(session: &mut Session, verb: &Verb) -> Result<Self, Failure> {
         let witness = Witness::as_a_defender();
         let begin = clock::since_boot();
@@ -62,7 +64,7 @@ impl Latency {
         })
     }
 
-    /// The smallest sample that so many hundredths of all are not above.
+    /// Returns the nearest-rank percentile.
     fn percentile(&self, hundredths: usize) -> Duration {
         let rank = (self.samples.len() * hundredths).div_ceil(100).max(1);
         self.samples.get(rank - 1).copied().unwrap_or_default()
@@ -72,8 +74,8 @@ impl Latency {
         self.percentile(100)
     }
 
-    /// Which profiles a disk with this tail and a host with these timers carry: the worst round trip and the worst lateness
-    /// stand in the inequalities in place of the profile's own.
+    /// Evaluates each profile's inequalities, with the worst measured round trip and timer delay in
+    /// place of the profile's assumptions.
     pub(super) fn carried(&self, modes: &[Mode]) -> Vec<Carried> {
         let mut list = Vec::new();
         for &mode in modes {
@@ -102,7 +104,6 @@ impl Latency {
         list
     }
 
-    /// As a document has it.
     pub(super) fn json(&self) -> Value {
         let micros = |span: Duration| u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
         json!({
@@ -114,7 +115,7 @@ impl Latency {
         })
     }
 
-    /// As a person reads it.
+    /// Summarises the latencies in one line.
     pub(super) fn words(&self) -> String {
         format!(
             "median {}, 99% within {}, worst of {}: {}; this host's timers were up to {} late",
@@ -128,12 +129,11 @@ impl Latency {
 }
 
 impl Carried {
-    /// Do all inequalities hold?
+    /// Returns whether all inequalities hold.
     pub(super) const fn holds(&self) -> bool {
         self.slack_us >= 0
     }
 
-    /// As a document has it.
     pub(super) fn json(&self) -> Value {
         json!({
             "profile": self.profile.name(),
@@ -144,7 +144,7 @@ impl Carried {
         })
     }
 
-    /// As a person reads it.
+    /// Describes the result in one line.
     pub(super) fn words(&self) -> String {
         let (profile, mode) = (self.profile.name(), self.mode.name());
         if self.holds() {

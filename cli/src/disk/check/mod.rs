@@ -1,8 +1,9 @@
-//! `qctl disk check`: can this disk be trusted as a quorum disk?
+//! `qctl disk check`: tests whether a disk is suitable as a quorum disk.
 //!
-//! Two tiers. The read-only one asks what the disk says, measures how long it takes, and looks at what
-//! this host would do to it at boot. The destructive one tries the rules out. What was not tested is *not
-//! proven*; only a disk of which everything was tested is *fit*.
+//! The check has two tiers. The read-only tier queries the disk's capabilities, measures its
+//! latency, and inspects what this host would do to it at boot. The destructive tier tests the
+//! reservation rules. Anything untested is *not proven*, and a disk is *fit* only if everything was
+//! tested.
 
 mod blocks;
 mod boot;
@@ -71,20 +72,21 @@ Examples:
 pub(crate) struct Args {
     #[command(flatten)]
     disk: DiskArg,
-    /// Try the rules out: registers, reserves, preempts, resets, and writes a block back as it was
+    /// Test the reservation rules: registers, reserves, preempts, resets, and rewrites one block
+    /// with its own content
     #[arg(long)]
     destructive: bool,
-    /// The content is worthless: try it although something is recognised on it
+    /// Test the disk even if it has recognisable content, which you do not need
     #[arg(long, requires = "destructive")]
     scratch: bool,
-    /// The block that is written back; the last one unless said otherwise
+    /// The block to rewrite (default: the last one)
     #[arg(long, value_name = "BLOCK", requires = "destructive")]
     lba: Option<u64>,
-    /// The same disk through another nexus; an iscsi:// disk has one without this. With --with:
-    /// the disk's name on that machine, which is otherwise found by its WWID
+    /// The same disk through another nexus; not needed for an iscsi:// disk. With --with: the
+    /// disk's name on that machine, which is otherwise found by its WWID
     #[arg(long, value_name = "DISK", requires = "destructive")]
     second: Option<String>,
-    /// Run the second side on this machine (HOST or USER@HOST), through ssh
+    /// Run the second side on another machine (HOST or USER@HOST), through ssh
     #[arg(long, value_name = "HOST", requires = "destructive")]
     with: Option<String>,
     /// Leave out PREEMPT AND ABORT, on which some targets hang
@@ -93,7 +95,7 @@ pub(crate) struct Args {
     /// Leave a registration behind, to be found after a power cycle of the target
     #[arg(long, requires = "destructive")]
     leave_mark: bool,
-    /// Look for the mark of the run before the power cycle, and remove it
+    /// Check for the mark left before the power cycle, and remove it
     #[arg(long, conflicts_with_all = ["destructive", "cleanup"])]
     after_power_cycle: bool,
     /// Remove the keys that a killed check has left
@@ -111,7 +113,7 @@ impl Args {
             Session::open_existing(&self.disk, context)?
         };
         let mut second = self.open_second(&session, context)?;
-        // What no kernel tells, the disk does.
+        // Ask the disk for its size if the kernel does not provide it.
         super::capacity::complete(&mut session);
         second.iter_mut().for_each(super::capacity::complete);
         if self.cleanup {
@@ -164,7 +166,7 @@ impl Args {
         })
     }
 
-    /// Tries the rules out, with the second nexus of this host or with another machine.
+    /// Runs the destructive tests, with a second local nexus or with another machine.
     fn trial(
         &self,
         session: &mut Session,
@@ -200,7 +202,7 @@ impl Args {
         interrupts.arm();
         let findings = Trial::new(first, Some(second), interrupts, check.can, !self.no_abort).run();
         if remote.is_lost() {
-            // The points that failed for this reason say nothing about the disk.
+            // Tests that failed because of the lost connection prove nothing about the disk.
             return Err(Failure::new(
                 Exit::Transport,
                 format!("the connection to {destination} was lost, so the check has no verdict"),
@@ -214,7 +216,8 @@ impl Args {
         Ok(findings)
     }
 
-    /// The second nexus: the same disk by its WWID, through another nexus. Over iSCSI one is opened unasked.
+    /// Opens the same disk, identified by its WWID, through a second nexus. Over iSCSI this happens
+    /// even without `--second`.
     fn open_second(&self, first: &Session, context: &Context) -> Result<Option<Session>, Failure> {
         if self.with.is_some() {
             return Ok(None);
@@ -233,7 +236,7 @@ impl Args {
         Ok(Some(second))
     }
 
-    /// Refuses a disk that somebody uses, or that something is recognised on.
+    /// Rejects a disk that is in use or has recognisable content.
     fn refuse_in_use(&self, session: &mut Session, check: &Check) -> Result<(), Failure> {
         let disk = session.name().to_owned();
         if let Some(why) = super::guard::in_use(&session.disk).first() {
@@ -303,7 +306,7 @@ impl Args {
     }
 }
 
-/// There is content on the disk.
+/// Returns the error for a disk that has content.
 fn carries(disk: &str, what: &str) -> Failure {
     Failure::new(
         Exit::Unsafe,
@@ -346,14 +349,14 @@ fn clean_up(
     })
 }
 
-/// The trial's many changes are one event: what it was before and what it is after.
+/// Records all changes of a check as one audit event, with the state before and after.
 fn audit(session: &mut Session, verb: &str, before: &Condition) -> audit::Event {
     let after = Condition::read(session).json();
     audit::Event::now(&session.about(), verb, "done", before.json(), after)
         .logged_to(Path::new(audit::SYSTEM_LOG))
 }
 
-/// What is found out.
+/// The results of a check.
 struct Check {
     about: About,
     can: Capabilities,
@@ -367,18 +370,18 @@ struct Check {
     carried: Vec<Carried>,
     remarks: Vec<String>,
     met: Vec<Met>,
-    /// The rules were tried out.
+    /// Whether the destructive tests ran.
     was_tried: bool,
-    /// The reservation types under which the rules were tried.
+    /// The reservation types that were tested.
     types: Vec<ReservationType>,
-    /// The trial between two machines.
+    /// The results of the tests between two machines.
     validation: Option<Validation>,
-    /// Of a run that changed something.
+    /// The audit event, if the check changed anything.
     audit: Option<audit::Event>,
 }
 
 impl Check {
-    /// The read-only tier.
+    /// Runs the read-only tier.
     fn survey(session: &mut Session) -> Result<Self, Failure> {
         let (can, mut met) = session.capabilities()?;
         let (verb, modes): (Verb, &[Mode]) = match (can.persistent, can.spc2) {
@@ -437,7 +440,7 @@ impl Check {
         self.types.iter().map(|kind| kind.name()).collect()
     }
 
-    /// The verdict as a sentence, with what to do about it.
+    /// Returns the verdict as a sentence, with the next step.
     fn conclusion(&self) -> String {
         let disk = &self.about.name;
         let first = |answer| self.points.iter().find(|point| point.answer == answer);
@@ -473,7 +476,8 @@ impl Check {
         format!("{disk} is fit to begin with: nothing speaks against it. {next}")
     }
 
-    /// The mark of the run before the power cycle: registered, and holding.
+    /// Checks that the mark left before the power cycle is still registered and holds the
+    /// reservation.
     fn look_for_mark(&mut self, session: &mut Session) -> Result<(), Failure> {
         let claim = "the mark of the run before the power cycle is registered and holds";
         let state = session.read()?.state;
@@ -605,7 +609,7 @@ impl Report for Check {
     }
 }
 
-/// What a cleaning removed.
+/// The result of `--cleanup`.
 struct Cleaned {
     about: About,
     removed: Vec<String>,

@@ -1,21 +1,21 @@
-//! How a read or write of blocks ends, whichever way it went.
+//! The outcome of block I/O, independent of the transport.
 
 use crate::exit::{Exit, Failure};
 use crate::words::quoted;
 
-/// How a read or write of blocks ended.
+/// The outcome of a block read or write.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Moved {
-    /// All of it.
+    /// All blocks were transferred.
     Done,
     /// RESERVATION CONFLICT.
     Refused,
-    /// Something else.
+    /// Any other error.
     Failed(String),
 }
 
 impl Moved {
-    /// What happened, for a point's reason.
+    /// Describes the outcome, as the reason in a check result.
     pub(super) fn words(&self) -> String {
         match self {
             Self::Done => "it was done".to_owned(),
@@ -24,7 +24,7 @@ impl Moved {
         }
     }
 
-    /// The failure that it is where nothing else can be said of the disk.
+    /// Converts the outcome to an error, for a failed read that prevents any further check.
     pub(super) fn failure(&self, disk: &str) -> Failure {
         let exit = match self {
             Self::Refused => Exit::Conflict,

@@ -1,10 +1,13 @@
-//! Blocks through the kernel's block node, for ways that carry no plain commands (NVMe, `IOC_PR_*`).
+//! Block I/O through the kernel's block device, for transports that cannot send plain commands
+//! (NVMe, `IOC_PR_*`).
 //!
-//! There the kernel's reads and writes are of the nexus that the verbs register: on NVMe it is the host.
+//! On these transports, the kernel's I/O uses the same nexus as the reservation commands. On NVMe,
+//! that nexus is the host.
 //!
 //! Invariants:
-//! * past the page cache, both ways: what is read comes from the disk, and what is written is on it;
-//! * the caller's bound holds: a thread waits for the kernel, and may be left behind.
+//! * Reads and writes bypass the page cache, so they always reach the disk.
+//! * The caller's timeout is honoured: a separate thread waits for the kernel, and may be
+//!   abandoned.
 
 use super::moved::Moved;
 use nix::libc;
@@ -14,10 +17,10 @@ use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::sync::mpsc;
 use std::time::Duration;
 
-/// The alignment that every disk's direct I/O is content with.
+/// A buffer alignment that satisfies direct I/O on every disk.
 const ALIGNMENT: usize = 4096;
 
-/// Reads so many bytes from this offset.
+/// Reads `count` bytes at `offset`.
 pub(super) fn read(
     node: &str,
     offset: u64,
@@ -36,7 +39,7 @@ pub(super) fn read(
     })
 }
 
-/// Writes these bytes at this offset, onto the medium.
+/// Writes `bytes` at `offset` and flushes them to the medium.
 pub(super) fn write(node: &str, offset: u64, bytes: &[u8], bound: Duration) -> Moved {
     let bytes = bytes.to_vec();
     let written = within(node, bound, move |node| {
@@ -53,7 +56,7 @@ pub(super) fn write(node: &str, offset: u64, bytes: &[u8], bound: Duration) -> M
     written.err().unwrap_or(Moved::Done)
 }
 
-/// Room for so many bytes, and where in it they begin.
+/// Allocates a buffer for `count` aligned bytes, and returns it with the aligned start offset.
 fn aligned(count: usize) -> (Vec<u8>, usize) {
     let room = vec![0; count + ALIGNMENT];
     let start = room.as_ptr().align_offset(ALIGNMENT);
@@ -69,12 +72,12 @@ fn within<T: Send + 'static>(
     let path = node.to_owned();
     let started = std::thread::Builder::new()
         .name("blocks".to_owned())
-        // Nobody listens any more when the bound has passed.
+        // After a timeout, the receiver is gone.
         .spawn(move || drop(answer.send(act(&path))));
     started.map_err(|error| Moved::Failed(error.to_string()))?;
     match answered.recv_timeout(bound) {
         Ok(Ok(done)) => Ok(done),
-        // What the kernel makes of a reservation conflict.
+        // The kernel reports a reservation conflict as EBADE.
         Ok(Err(error)) if error.raw_os_error() == Some(libc::EBADE) => Err(Moved::Refused),
         Ok(Err(error)) => Err(Moved::Failed(format!("{node}: {error}"))),
         Err(_) => Err(Moved::Failed(format!("{node}: no answer within the bound"))),

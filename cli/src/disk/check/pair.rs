@@ -1,10 +1,10 @@
-//! The part of a check that needs two machines: they see one disk, each shuts the other out on
-//! every path, and each can take the disk from the other.
+//! The tests that need two machines: both see the same disk, each locks the other out on every
+//! path, and each can take the disk from the other.
 //!
 //! ```text
-//!   here registers and reserves      there must see the key, before it writes anything
-//!   there takes over                 after each step the holder writes through every path,
-//!   here takes it back               and the other host is refused on every path
+//!   local registers and reserves     remote must see the key before it writes anything
+//!   remote takes over                after each step the holder writes through every path,
+//!   local takes the disk back        and the other host is refused on every path
 //! ```
 
 use super::host::{Command, Description, Host, Request, Status};
@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use std::io::{self, Write};
 
-/// The type under which all paths of the holder can write.
+/// The reservation type under which all of the holder's paths can write.
 pub(super) const KIND: ReservationType = ReservationType::WriteExclusiveRegistrantsOnly;
 
 const SAME_DISK: (&str, &str) = (
@@ -76,7 +76,7 @@ struct Takeover {
 }
 
 impl Pair<'_> {
-    /// Runs the trial. It leaves its keys to the caller.
+    /// Runs the tests. The caller must remove the keys afterwards.
     pub(super) fn run(mut self, hosts: [Description; 2]) -> Validation {
         let mut validation = Validation {
             hosts,
@@ -160,12 +160,12 @@ impl Pair<'_> {
 }
 
 impl Validation {
-    /// Whether the other host is known to see this disk, and may therefore write to it.
+    /// Returns whether the other host is known to see this disk, and may therefore write to it.
     pub(super) fn is_same_disk(&self) -> bool {
         self.same_disk == Some(Ok(()))
     }
 
-    /// The verdicts.
+    /// Returns the result of each test.
     pub(super) fn points(&self) -> Vec<Point> {
         let point =
             |(name, claim), failure: Option<String>, gap: Option<String>| match (failure, gap) {

@@ -1,44 +1,44 @@
-//! One question of a check and what came of it, and the verdict over all of them.
+//! The individual test points of a check, and the overall verdict.
 
 use serde_json::{Value, json};
 
-/// What came of a question.
+/// The result of one test point.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Answer {
-    /// As a quorum disk must be.
+    /// The disk meets this requirement for a quorum disk.
     Passed,
-    /// Not as a quorum disk must be.
+    /// The disk violates this requirement.
     Failed,
-    /// Not tested, or it needs more than this run had.
+    /// The requirement was not tested, or could not be tested in this run.
     NotProven,
 }
 
-/// A question and what came of it.
+/// A requirement and its test result.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Point {
-    /// Its short name.
+    /// The point's short name.
     pub(super) name: &'static str,
-    /// What must hold, in words.
+    /// A description of the requirement.
     pub(super) claim: &'static str,
-    /// What came of it.
+    /// The test result.
     pub(super) answer: Answer,
-    /// Why, where that is not plain.
+    /// The reason for the result, if it is not obvious.
     pub(super) why: Option<String>,
 }
 
-/// Over all points.
+/// The overall result of a check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Verdict {
-    /// Everything was tested, and holds.
+    /// Every point was tested and passed.
     Fit,
-    /// Something does not hold.
+    /// At least one point failed.
     Unfit,
-    /// Nothing failed, and not everything was tested.
+    /// No point failed, but some were not tested.
     NotProven,
 }
 
 impl Answer {
-    /// As JSON spells it.
+    /// Returns the name used in JSON.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Passed => "passed",
@@ -49,7 +49,7 @@ impl Answer {
 }
 
 impl Point {
-    /// A point that has this answer.
+    /// Creates a point with a result and no reason.
     pub(super) fn new(name: &'static str, claim: &'static str, answer: Answer) -> Self {
         Self {
             name,
@@ -59,14 +59,13 @@ impl Point {
         }
     }
 
-    /// With the reason.
+    /// Adds the reason.
     #[must_use]
     pub(super) fn because(mut self, why: impl Into<String>) -> Self {
         self.why = Some(why.into());
         self
     }
 
-    /// As a document has it.
     pub(super) fn json(&self) -> Value {
         json!({
             "name": self.name,
@@ -78,7 +77,7 @@ impl Point {
 }
 
 impl Verdict {
-    /// The verdict over these points; nothing tested is nothing proven.
+    /// Returns the verdict for `points`. An empty list is not proven.
     pub(super) fn over(points: &[Point]) -> Self {
         let any = |answer| points.iter().any(|point| point.answer == answer);
         if any(Answer::Failed) {
@@ -90,7 +89,7 @@ impl Verdict {
         }
     }
 
-    /// As JSON spells it.
+    /// Returns the name used in JSON.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Fit => "fit",
@@ -100,7 +99,7 @@ impl Verdict {
     }
 }
 
-/// How many points have this answer.
+/// Counts the points with the given result.
 pub(super) fn count(points: &[Point], answer: Answer) -> usize {
     points.iter().filter(|point| point.answer == answer).count()
 }

@@ -1,13 +1,15 @@
-//! The disks of clouds and hypervisors, recognised by their models, and what their makers document about sharing them.
+//! Recognises cloud and hypervisor disks by their model, and summarises what their vendors document
+//! about sharing them.
 //!
-//! None of it counts for the verdict: only the disk's own answers do. docs/clouds.md has the sources.
+//! The notes do not affect the verdict, which depends only on the disk's responses. The sources are
+//! in docs/clouds.md.
 
 use scsi::disk::Identity;
 
 struct Provider {
-    /// SCSI's vendor; NVMe has none.
+    /// The SCSI vendor, or `None` for NVMe.
     vendor: Option<&'static str>,
-    /// How the model begins.
+    /// The prefix of the model name.
     model: &'static str,
     note: &'static str,
 }
@@ -55,7 +57,7 @@ const PROVIDERS: [Provider; 7] = [
     },
 ];
 
-/// What an operator should know about a disk of this model.
+/// Returns the operator's note for this disk model, if there is one.
 pub(super) fn note(identity: &Identity) -> Option<String> {
     let model = identity.model.as_deref()?.to_ascii_lowercase();
     let is_it = |provider: &&Provider| {

@@ -23,16 +23,16 @@ use std::time::Duration;
 
 const AGENT: &str = "qctl disk check-agent";
 
-/// The prefix of the agent's lines. A change of the messages needs a new number.
+/// The prefix of the agent's lines. Increment its version whenever the messages change.
 const PREFIX: &str = "qctl-check/1 ";
 
-/// The most that either side reads from the other in a whole check.
+/// Maximum number of bytes that either side reads from the other during a check.
 const STREAM_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-/// The time for the login, which may ask for a password.
+/// Timeout for the login, which may ask for a password.
 const LOGIN_TIME_MAX: Duration = Duration::from_secs(300);
 
-/// A request may take as long as this many commands.
+/// The request timeout, as a multiple of the command timeout.
 const COMMANDS_PER_REQUEST: u32 = 32;
 
 const SSH_OPTIONS: [&str; 4] = [
@@ -67,7 +67,7 @@ pub(super) struct Remote {
     destination: String,
     ssh: Child,
     lines: Receiver<String>,
-    /// The time for one request.
+    /// Timeout for one request.
     bound: Duration,
 }
 
@@ -153,8 +153,8 @@ impl Remote {
         })
     }
 
-    /// Sends one request and waits for its answer. A failure closes the connection, so that a late
-    /// answer cannot be taken for that of a later request.
+    /// Sends one request and waits for its response. A failure closes the connection, so that a
+    /// late response cannot be mistaken for that of a later request.
     fn exchange<T: DeserializeOwned>(
         &mut self,
         request: &impl Serialize,
@@ -178,7 +178,7 @@ impl Remote {
         Ok(answer)
     }
 
-    /// Whether a request has failed to reach the other machine.
+    /// Returns whether a request has failed to reach the other machine.
     pub(super) const fn is_lost(&self) -> bool {
         self.ssh.stdin.is_none()
     }
@@ -222,7 +222,7 @@ fn refuse_shared_initiator(here: &Description, there: &Description) -> Result<()
     }
 }
 
-/// `qctl disk check-agent`: serves requests from standard input until it ends.
+/// `qctl disk check-agent`: serves requests from standard input until EOF.
 pub(in crate::disk) fn serve(context: &mut Context) -> Result<Exit, Failure> {
     let mut lines = io::stdin().lock().take(STREAM_BYTES_MAX).lines();
     let Some(Ok(line)) = lines.next() else {

@@ -6,11 +6,12 @@ use crate::exit::Failure;
 use scsi::reservation::NexusId;
 use scsi::wire::transport_id::TransportId;
 
-/// Behind this host's initiator name it is that of the second session.
+/// The suffix added to this host's initiator name for the second session.
 const ENDING: &str = ":check";
 
-/// A second session, by another initiator. A target that lets only known initiators in gets one by this host's name: a nexus
-/// of its own, too, but not to every target ([`is_one_initiator`]).
+/// Opens a second session under another initiator name. If the target admits only known initiators,
+/// falls back to this host's name. That is still a separate nexus, but not every target treats it
+/// as one ([`is_one_initiator`]).
 pub(super) fn over_iscsi(
     first: &Session,
     disk: &DiskArg,
@@ -26,13 +27,13 @@ pub(super) fn over_iscsi(
     Ok(second)
 }
 
-/// The initiator name of the second session.
+/// Returns the initiator name of the second session.
 pub(super) fn other_name(context: &Context) -> Option<String> {
     let own = context.global.initiator.as_ref();
     own.map(|own| format!("{own}{ENDING}"))
 }
 
-/// Refuses what is not the same disk, and the same nexus.
+/// Checks that both sessions reach the same disk through different nexuses.
 pub(super) fn refuse_other(first: &Session, second: &Session) -> Result<(), Failure> {
     let (ours, theirs) = (&first.disk.identity.wwid, &second.disk.identity.wwid);
     let name = second.name();
@@ -58,8 +59,9 @@ pub(super) fn refuse_other(first: &Session, second: &Session) -> Result<(), Fail
     Ok(())
 }
 
-/// Are both sessions of one iSCSI initiator? Linux' own target goes by the name and the first half of the session's identifier,
-/// and knows the registration of one of them only.
+/// Returns whether both sessions have the same iSCSI initiator name. The Linux target identifies a
+/// session by that name and the first half of its identifier, so it tracks the registration of only
+/// one of them.
 pub(super) fn is_one_initiator(first: &Session, second: &Session) -> bool {
     let name = |session: &Session| match &session.disk.paths[0].nexus {
         Some(NexusId::Scsi {

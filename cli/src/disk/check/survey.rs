@@ -1,24 +1,24 @@
-//! The read-only tier: what the disk says of itself.
+//! The read-only tier, which evaluates the capabilities that the disk reports.
 
 use super::point::{Answer, Point};
 use crate::disk::session::Session;
 use scsi::reservation::{Capabilities, ReservationType, Support};
 
-/// What is known of APTPL.
+/// The disk's APTPL support, as far as it is known.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Aptpl {
     /// The disk cannot persist registrations.
     Absent,
-    /// It does not tell.
+    /// The disk does not report whether it supports APTPL.
     Unknown,
-    /// It says that it can.
+    /// The disk reports that it supports APTPL.
     Declared,
     /// A mark has been found after a power cycle.
     Proven,
 }
 
 impl Aptpl {
-    /// What the disk declares.
+    /// Returns the support that the disk declares.
     pub(super) const fn declared(can: &Capabilities) -> Self {
         match can.aptpl_capable {
             Support::Yes => Self::Declared,
@@ -27,7 +27,7 @@ impl Aptpl {
         }
     }
 
-    /// As JSON spells it.
+    /// Returns the name used in JSON.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Absent => "absent",
@@ -38,7 +38,7 @@ impl Aptpl {
     }
 }
 
-/// The points that need nothing but what the disk says.
+/// Returns the test points that depend only on what the disk reports.
 pub(super) fn points(session: &Session, can: &Capabilities) -> Vec<Point> {
     let told = session.disk.identity.wwid.is_some();
     let mut points = vec![
@@ -68,7 +68,8 @@ pub(super) fn points(session: &Session, can: &Capabilities) -> Vec<Point> {
     points
 }
 
-/// The type that an arbiter would hold (one path: the holder alone; several: every registrant).
+/// Checks for the reservation type that an arbiter would use: holder-only with one path, and
+/// registrants-only with several.
 fn types(session: &Session, can: &Capabilities) -> Point {
     let needed = if session.disk.paths.len() > 1 {
         ReservationType::WriteExclusiveRegistrantsOnly
@@ -96,7 +97,7 @@ fn aptpl(can: &Capabilities) -> Point {
     }
 }
 
-/// What is odd about this disk, and does not forbid it.
+/// Returns the disk's limitations that do not disqualify it.
 pub(super) fn quirks(can: &Capabilities) -> Vec<String> {
     let mut quirks = Vec::new();
     let mut quirk = |support: Support, text: &str| {

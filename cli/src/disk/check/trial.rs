@@ -1,9 +1,9 @@
-//! The destructive tier: the rules of reservations, tried out on the disk itself with one nexus or two.
+//! The destructive tier, which tests the reservation rules on the disk with one or two nexuses.
 //!
 //! Invariants:
-//! * a write puts back the very bytes that were read;
-//! * every key is a check's ([`keys`]), and none is left when the trial ends, however it ends;
-//! * a point that this run cannot test is *not proven*, never passed.
+//! * A write stores exactly the bytes that were read.
+//! * Only test keys ([`keys`]) are used, and none remains afterwards, however the trial ends.
+//! * A point that this run cannot test is *not proven*, never passed.
 
 use super::host::{Command, Description, Host, Local, Request, Status};
 use super::pair::{self, Pair, Validation};
@@ -17,8 +17,8 @@ use scsi::reservation::{
     AttentionKind, Capabilities, Key, PersistentState, Registration, ReservationType, Support, Verb,
 };
 
-/// Every point of the trial of persistent reservations, in the order in which they are tried; `true`
-/// where it takes a second nexus.
+/// The tests of persistent reservations in execution order, as (name, requirement, whether a second
+/// nexus is needed).
 const PERSISTENT: [(&str, &str, bool); 16] = [
     ("register", "REGISTER registers, and reads back so", false),
     (
@@ -86,7 +86,7 @@ const PERSISTENT: [(&str, &str, bool); 16] = [
     ),
 ];
 
-/// The same for SPC-2.
+/// The tests of SPC-2 reservations, in the same form.
 const SPC2: [(&str, &str, bool); 4] = [
     ("spc2-reserve", "RESERVE is answered GOOD", false),
     ("spc2-excludes", "the other nexus is shut out", true),
@@ -94,36 +94,37 @@ const SPC2: [(&str, &str, bool); 4] = [
     ("spc2-release", "RELEASE is answered GOOD", false),
 ];
 
-/// Why a rule between two sessions proves nothing, and what does.
+/// Explains why a test between two sessions of one initiator is inconclusive, and what to do
+/// instead.
 const ONE_INITIATOR: &str = "both sessions have this host's initiator name, and some targets take them for one nexus: let \
      the initiator in that has `:check` behind this host's name, or name another path with --second";
 
-/// Is it a rule between two nexuses?
+/// Returns whether the named test needs two nexuses.
 fn takes_two(name: &str) -> bool {
     let mut rules = PERSISTENT.iter().chain(&SPC2);
     rules.any(|(known, _, needs_two)| *known == name && *needs_two)
 }
 
-/// Who acts.
+/// The nexus that performs a step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Who {
-    /// The nexus of the disk that was named.
+    /// The nexus of the disk named on the command line.
     First,
-    /// The other one.
+    /// The second nexus.
     Second,
 }
 
 /// The other side of a trial.
 pub(super) struct Second<'a> {
     pub(super) host: &'a mut dyn Host,
-    /// Its description, if it is another machine.
+    /// The host's description, if it is another machine.
     pub(super) machine: Option<Description>,
-    /// Both nexuses are sessions of one initiator. Hosts are not, so a rule between the two that
-    /// does not hold proves nothing.
+    /// Whether both nexuses are sessions of one initiator. Separate hosts never are, so a failed
+    /// test between such sessions is inconclusive.
     pub(super) one_initiator: bool,
 }
 
-/// What a trial found.
+/// The results of a trial.
 pub(super) struct Findings {
     pub(super) points: Vec<Point>,
     pub(super) met: Vec<Met>,
@@ -132,7 +133,7 @@ pub(super) struct Findings {
     pub(super) validation: Option<Validation>,
 }
 
-/// The nexuses, the block, and what was found out.
+/// The state of a running trial: its nexuses, its test block and its results.
 pub(super) struct Trial<'a> {
     first: Local<'a>,
     second: Option<Second<'a>>,
@@ -141,15 +142,15 @@ pub(super) struct Trial<'a> {
     abort: bool,
     points: Vec<Point>,
     types: Vec<ReservationType>,
-    /// The rule that did not hold, and ended the trial.
+    /// The test whose failure ended the trial.
     halted_by: Option<&'static str>,
-    /// Why the disk could not be read in between.
+    /// The error, if the disk's state could not be read between tests.
     unread: Option<String>,
-    /// Attentions that were met.
+    /// The unit attentions observed so far.
     met: Vec<Met>,
 }
 
-/// A rule did not hold, or could not be tried: what comes after it would prove nothing.
+/// Stops the trial after a test failed or could not run, because later tests would prove nothing.
 struct Halt;
 
 impl<'a> Trial<'a> {
@@ -174,15 +175,15 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// Tries everything, cleans up, and reads back that everything is as before.
+    /// Runs all tests, cleans up, and verifies that the disk is unchanged.
     pub(super) fn run(mut self) -> Findings {
         let mut validation = None;
         if self.can.persistent == Support::Yes {
             validation = self.between_machines();
-            // A halt is a point that failed: it is in the list.
+            // The failure behind a halt is already recorded in the results.
             let _halted: Result<(), Halt> = self.persistent();
             self.fill(&PERSISTENT);
-            // What a halt has left would answer for the rules of SPC-2.
+            // Keys left after a halt would distort the SPC-2 tests.
             let _left: Vec<String> = self.remove_keys();
         }
         if self.can.spc2 == Support::Yes {
@@ -200,8 +201,8 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// The trial on every path of two machines. It comes first, because it proves that they see the
-    /// same disk: otherwise the second takes no further part.
+    /// Runs the tests on every path of two machines. They come first, because they prove that both
+    /// see the same disk. If not, the second machine takes no further part.
     fn between_machines(&mut self) -> Option<Validation> {
         let (aptpl, abort) = (self.uses_aptpl(), self.uses_abort());
         let second = self.second.as_mut()?;
@@ -233,7 +234,7 @@ impl<'a> Trial<'a> {
         } else {
             self.second = None;
         }
-        // Keys that stay are reported at the end of the trial.
+        // Leftover keys are reported at the end of the trial.
         let _left: Vec<String> = self.remove_keys();
         Some(validation)
     }
@@ -246,7 +247,7 @@ impl<'a> Trial<'a> {
         self.abort && self.can.preempt_and_abort != Support::No
     }
 
-    /// The APTPL state before the trial, which the last REGISTER restores.
+    /// Returns the APTPL state before the trial, which the last REGISTER restores.
     fn had_aptpl(&self) -> bool {
         self.can.aptpl_active == Support::Yes
     }
@@ -300,8 +301,9 @@ impl<'a> Trial<'a> {
         self.unregisters()
     }
 
-    /// What an owner does to every challenger. A target that answers GOOD and keeps the key deposes a healthy owner: the
-    /// challenger sees its key survive. Gives the key that the second nexus has then.
+    /// Tests that PREEMPT removes a registrant's key, as an owner does to every challenger. If a
+    /// target returns GOOD but keeps the key, the challenger sees it survive and deposes a healthy
+    /// owner. Returns the second nexus's new key.
     fn removes(&mut self, key: Key, other: Key, kind: ReservationType) -> Result<Key, Halt> {
         const NAME: &str = "preempt-removes";
         let preempt = Command::preempt(key, other, kind, false);
@@ -319,7 +321,8 @@ impl<'a> Trial<'a> {
         Ok(again)
     }
 
-    /// PREEMPT by the second nexus, and PREEMPT AND ABORT back by the first.
+    /// Tests a takeover by the second nexus with PREEMPT, and back by the first with PREEMPT AND
+    /// ABORT.
     fn takeovers(&mut self, key: Key, other: Key, kind: ReservationType) -> Result<(), Halt> {
         use Who::{First, Second};
         let preempt = |key, victim, abort| Command::preempt(key, victim, kind, abort);
@@ -398,7 +401,7 @@ impl<'a> Trial<'a> {
         self.rule("spc2-release", true, "")
     }
 
-    /// Nothing of ours is left, and the bytes are the same: both read again.
+    /// Verifies, by reading both again, that no test key remains and that the block is unchanged.
     fn as_before(&mut self) {
         let claim = "no key of this check is left, and the bytes are the same";
         let mut wrong = Vec::new();
@@ -429,7 +432,7 @@ impl<'a> Trial<'a> {
         self.points.push(point);
     }
 
-    /// Removes every key of a check from both nexuses; what went wrong.
+    /// Removes all test keys from both nexuses, and returns any errors.
     fn remove_keys(&mut self) -> Vec<String> {
         let mut wrong = Vec::new();
         let aptpl = self.had_aptpl();
@@ -460,7 +463,7 @@ impl<'a> Trial<'a> {
         self.add("aptpl-active", answer, why);
     }
 
-    /// A write of the very bytes that are there succeeds, or is refused with a conflict.
+    /// Tests that rewriting the block succeeds if `allowed`, and otherwise fails with a conflict.
     fn writes(&mut self, name: &'static str, who: Who, allowed: bool) -> Result<(), Halt> {
         let status = self.ask(who, &Request::Write { path: 0 });
         let holds = if allowed {
@@ -471,7 +474,8 @@ impl<'a> Trial<'a> {
         self.rule(name, holds, &status.words())
     }
 
-    /// The second nexus reads. A target that refuses is stricter than it must be, and not unsafe.
+    /// Tests that the second nexus can read. A target that refuses is overly strict, but not
+    /// unsafe.
     fn reads(&mut self, name: &'static str) {
         let status = self.ask(Who::Second, &Request::Read);
         if status == Status::Done {
@@ -481,7 +485,7 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// The command is performed, or the point failed.
+    /// Sends `command`, and fails the test `name` unless it succeeds.
     fn done(&mut self, name: &'static str, who: Who, command: Command) -> Result<(), Halt> {
         if self.interrupts.came() {
             return Err(Halt);
@@ -525,7 +529,7 @@ impl<'a> Trial<'a> {
         Ok(state.is_held_by(key) && state.reservation.is_some_and(|held| held.kind == kind))
     }
 
-    /// Adds the point; a rule that does not hold halts the trial.
+    /// Records a test result. A failure halts the trial.
     fn rule(&mut self, name: &'static str, holds: bool, why: &str) -> Result<(), Halt> {
         if holds {
             self.add(name, Verdict::Passed, None);
@@ -558,7 +562,7 @@ impl<'a> Trial<'a> {
         self.points.push(point);
     }
 
-    /// What was not reached, or needs what this run has not, is not proven.
+    /// Records every test that was not reached, or whose prerequisites are missing, as not proven.
     fn fill(&mut self, table: &[(&'static str, &'static str, bool)]) {
         for (name, claim, needs_two) in table {
             if self.points.iter().any(|point| point.name == *name) {
@@ -583,7 +587,8 @@ impl<'a> Trial<'a> {
         self.victim_was_told();
     }
 
-    /// A victim that meets no attention is odd; attentions are never needed for safety.
+    /// Adds a note if the preempted nexus got no attention. That is unusual, but safety never
+    /// depends on attentions.
     fn victim_was_told(&mut self) {
         let preempted = self
             .points

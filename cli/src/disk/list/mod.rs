@@ -1,7 +1,7 @@
-//! `qctl disk list`: the disks of this host that can have reservations, from sysfs, unprivileged; and what
-//! this process lacks for which verb.
+//! `qctl disk list`: lists this host's disks that can have reservations, and the privileges that
+//! this process lacks for each operation. Reads sysfs, which needs no privileges.
 //!
-//! Nothing is opened and nothing is sent, except with `--reservations`.
+//! No disk is opened and no command is sent, except with `--reservations`.
 
 mod privileges;
 mod reservations;
@@ -49,30 +49,30 @@ pub(crate) struct Args {
 /// One disk of this host.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
-    /// `/dev/sdb`.
+    /// The device node, such as `/dev/sdb`.
     pub(crate) name: String,
-    /// Its generic node, `/dev/sg2`.
+    /// The SCSI generic node, such as `/dev/sg2`.
     generic: Option<String>,
-    /// What it is.
+    /// The disk's identity.
     identity: Identity,
     /// `scsi`, `nvme` or `multipath`.
     kind: &'static str,
-    /// The paths of a map.
+    /// The paths, if the disk is a multipath map.
     paths: Vec<String>,
-    /// What on this host uses it.
+    /// The uses of the disk on this host.
     pub(crate) uses: Vec<Usage>,
-    /// How this process may open it.
+    /// This process's access to the disk.
     access: Access,
 }
 
-/// How a node may be opened.
+/// The permitted access to a device node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Access {
-    /// Not at all.
+    /// No access.
     None,
-    /// To read.
+    /// Read-only access.
     Read,
-    /// To read and write.
+    /// Read and write access.
     Write,
 }
 
@@ -107,13 +107,13 @@ impl Args {
     }
 }
 
-/// The disks of this host, by the kernel's names.
+/// Returns this host's disks under their kernel names.
 fn disks() -> Vec<Entry> {
     let listed = scsi::linux::list(&Roots::default());
     listed.into_iter().map(Entry::of).collect()
 }
 
-/// The disks of this host, without those that are paths of a multipath map.
+/// Returns this host's disks, except those that are paths of a multipath map.
 pub(super) fn whole_disks() -> Vec<About> {
     let listed = scsi::linux::list(&Roots::default());
     let paths: BTreeSet<String> = listed.iter().flat_map(|disk| disk.paths.clone()).collect();
@@ -151,7 +151,7 @@ impl Entry {
     }
 }
 
-/// The WWIDs of all disks of this host, each once.
+/// Returns the distinct WWIDs of this host's disks.
 pub(crate) fn wwids() -> Vec<String> {
     let mut wwids: Vec<String> = disks()
         .into_iter()
@@ -162,7 +162,7 @@ pub(crate) fn wwids() -> Vec<String> {
     wwids
 }
 
-/// The other disks that a reset of this scope reaches, as far as this host sees them.
+/// Returns the other disks visible to this host that a reset of `scope` would affect.
 pub(crate) fn neighbours(identity: &Identity, scope: ResetScope) -> Vec<Entry> {
     let Some(here) = identity.address else {
         return Vec::new();

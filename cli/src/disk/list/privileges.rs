@@ -1,11 +1,11 @@
-//! Which privilege each kind of verb takes, and which of them this process lacks.
+//! The privileges that each kind of operation requires, and which of them this process lacks.
 
 use crate::output::{BAD, GOOD, STRONG};
 use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::path::Path;
 
-/// A verb, and the capabilities that it takes, by number (capability.h) and name.
+/// An operation and its required capabilities, by number (capability.h) and name.
 struct Need {
     what: &'static str,
     capabilities: &'static [(u8, &'static str)],
@@ -17,7 +17,7 @@ const ADMIN: (u8, &str) = (21, "CAP_SYS_ADMIN");
 const LOCK: (u8, &str) = (14, "CAP_IPC_LOCK");
 const NICE: (u8, &str) = (23, "CAP_SYS_NICE");
 
-/// In the order in which people need them.
+/// The requirements, in the order in which users typically need them.
 const NEEDS: [Need; 7] = [
     Need {
         what: "listing disks",
@@ -56,9 +56,9 @@ const NEEDS: [Need; 7] = [
     },
 ];
 
-/// What this process may do.
+/// The privileges of this process.
 pub(super) struct Privileges {
-    /// The effective capabilities; `None` where they cannot be read.
+    /// The effective capabilities, or `None` if they cannot be read.
     effective: Option<u64>,
 }
 
@@ -84,7 +84,6 @@ impl Privileges {
             .collect()
     }
 
-    /// As a document has it.
     pub(super) fn json(&self) -> Value {
         NEEDS
             .iter()
@@ -100,7 +99,7 @@ impl Privileges {
             .collect()
     }
 
-    /// As a person reads it.
+    /// Writes the privileges as text.
     pub(super) fn text(&self, page: &mut dyn Write) -> io::Result<()> {
         writeln!(page, "{STRONG}privileges of this process{STRONG:#}")?;
         for need in &NEEDS {

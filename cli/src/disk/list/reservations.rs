@@ -1,4 +1,4 @@
-//! `qctl disk list --reservations`: who holds each disk, read from all disks in parallel.
+//! `qctl disk list --reservations`: shows each disk's holder, reading all disks in parallel.
 
 use crate::disk::session::{About, DiskArg, Reading, Session};
 use crate::disk::{parallel, view};
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::time::Duration;
 
-/// One disk and its answer.
+/// One disk and the result of reading its state.
 struct Row {
     about: About,
     state: Result<Reading, Unreadable>,
@@ -65,8 +65,8 @@ fn read(disk: &About, timeout: Duration, global: &Global) -> Row {
     Row { about, state }
 }
 
-/// The failure of the command, if a disk gave no answer. A disk that has no persistent
-/// reservations, or is under a SCSI-2 reservation, has answered.
+/// Returns the command's failure if any disk did not respond. A disk without persistent
+/// reservations, or under a SCSI-2 reservation, counts as having responded.
 fn failure(rows: &[Row]) -> Option<Failure> {
     let failed: Vec<(&str, Exit)> = rows
         .iter()
@@ -141,7 +141,7 @@ impl Report for Table {
     }
 }
 
-/// The reservation, its holder and the number of registrations, on one line.
+/// Summarises the reservation, its holder and the number of registrations in one line.
 fn summary(reading: &Reading) -> String {
     let state = &reading.state;
     let registrations = view::count(state.registrations.len(), "registration", "registrations");

@@ -1,4 +1,5 @@
-//! What a verb does with one open disk. The same code serves one disk, several disks and a session.
+//! Runs a subcommand on one open disk. The same code serves a single disk, multiple disks and a
+//! session.
 
 use crate::Global;
 use crate::disk::change::{self, Change, Sender, Step};
@@ -13,26 +14,26 @@ use crate::words::quoted;
 use scsi::disk::{Purpose, Way};
 use scsi::reservation::{Support, Verb};
 
-/// A verb with its options.
+/// A subcommand with its options.
 pub(super) enum Action {
-    /// It only reads.
+    /// A read-only subcommand.
     Query(Box<dyn Query>),
-    /// It changes the disk.
+    /// A subcommand that changes the disk.
     Operation(Box<dyn Operation>),
 }
 
-/// What a verb prints, and its exit code.
+/// A subcommand's report and exit code.
 pub(super) type Done = (Box<dyn Report>, Exit);
 
-/// A verb that only reads.
+/// A read-only subcommand.
 pub(super) trait Query: Sync {
     /// Reads from the disk.
     fn ask(&self, session: &mut Session) -> Result<Done, Failure>;
 }
 
-/// A verb that changes the disk.
+/// A subcommand that changes the disk.
 pub(super) trait Operation: Sync {
-    /// The operator's consent, if the verb is dangerous.
+    /// Returns the confirmation options, if the operation is dangerous.
     fn consent(&self) -> Option<&Consent> {
         None
     }
@@ -46,16 +47,16 @@ pub(super) trait Operation: Sync {
     }
 }
 
-/// A change, with what its plan shows.
+/// A change, with the details for its plan.
 pub(super) struct Prepared {
     pub(super) change: Change,
-    /// Who loses what.
+    /// What each affected host would lose.
     pub(super) losses: Vec<String>,
     /// Why the change must not be made.
     pub(super) refusals: Vec<String>,
-    /// The next step after a refusal, if an option lifts it.
+    /// The next step after a refusal, if an option can override it.
     pub(super) remedy: Option<String>,
-    /// The user's choice, for a verb with `--aptpl` and `--no-aptpl`.
+    /// The user's APTPL choice, for a subcommand with `--aptpl` and `--no-aptpl`.
     pub(super) aptpl: Option<Aptpl>,
 }
 
@@ -74,13 +75,13 @@ impl From<Change> for Prepared {
 /// How long the login to an iSCSI target lasts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Login {
-    /// It ends with this verb.
+    /// The login ends with this subcommand.
     OneVerb,
-    /// Further verbs follow in it.
+    /// Later subcommands use the same login.
     Shared,
 }
 
-/// What every verb of one command works with.
+/// The context shared by all subcommands of one invocation.
 pub(super) struct Runner<'a> {
     pub(super) global: &'a Global,
     pub(super) interrupts: &'a Interrupts,
@@ -88,7 +89,7 @@ pub(super) struct Runner<'a> {
 }
 
 impl Action {
-    /// Opens the disk. For an operation over iSCSI the caller must hold the host's turn.
+    /// Opens the disk. For an operation over iSCSI, the caller must hold the host's nexus lock.
     pub(super) fn open(&self, disk: &DiskArg, global: &Global) -> Result<Session, Failure> {
         match self {
             Self::Query(_) => {
@@ -101,7 +102,7 @@ impl Action {
 }
 
 impl Runner<'_> {
-    /// Runs a verb on a disk, with the consent given on its own command line.
+    /// Runs a subcommand on a disk, with the confirmation from its own command line.
     pub(super) fn run(&self, action: &Action, session: &mut Session) -> Result<Done, Failure> {
         match action {
             Action::Query(query) => query.ask(session),
@@ -183,8 +184,9 @@ pub(super) fn send_steps(sender: &mut Sender<'_>, steps: &[Step]) -> Result<(), 
     Ok(())
 }
 
-/// Whether the target may take each login for a new nexus, as tgt does. No command asks for that.
-/// tgt also lacks READ FULL STATUS, and a target that has it shows whose a key is.
+/// Returns whether the target may treat each login as a new nexus, as tgt does. No command reports
+/// this, so the lack of READ FULL STATUS is used as a sign: tgt lacks it, and a target that has it
+/// shows each key's registrant.
 fn may_forget_logins(session: &Session) -> bool {
     let path = &session.disk.paths[0];
     path.way == Way::Iscsi && path.reservations.capabilities().full_status == Support::No

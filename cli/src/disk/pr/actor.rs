@@ -1,4 +1,4 @@
-//! Which of this host's paths acts, and under which key.
+//! Chooses the local path and key with which a command is sent.
 
 use super::own_key;
 use crate::args::KeyArg;
@@ -13,12 +13,12 @@ use scsi::reservation::Key;
 pub(super) struct Actor {
     /// The path's index.
     pub(super) path: usize,
-    /// Its key.
+    /// The path's key.
     pub(super) key: Key,
 }
 
-/// The working path and key of this host that may act: the holder's if one of them holds, else the
-/// first that is registered. A key that the user gives is taken at his word; the disk checks it.
+/// Chooses a working path of this host: the holder if there is one, or else the first registered
+/// path. A key given by the user is trusted, because the disk validates it.
 pub(super) fn find(
     session: &Session,
     reading: &Reading,
@@ -76,8 +76,8 @@ pub(super) fn find(
     }
 }
 
-/// The working paths that have the actor's key. If the nexuses are not known, every path is taken
-/// to have it when it is registered at least as often as there are paths.
+/// Returns the working paths that have the actor's key. If the nexuses are unknown, all paths are
+/// assumed to have it when it has at least as many registrations as there are paths.
 pub(super) fn paths_with_key(session: &Session, reading: &Reading, actor: Actor) -> Vec<usize> {
     let with_key = || {
         reading
@@ -97,7 +97,7 @@ pub(super) fn paths_with_key(session: &Session, reading: &Reading, actor: Actor)
     }
 }
 
-/// The failure for a disk that does not report whose each key is.
+/// Returns the error for a disk that does not report each key's registrant.
 pub(super) fn cannot_tell(disk: &str) -> Failure {
     Failure::usage(
         format!(

@@ -1,6 +1,6 @@
-//! `audit`: are this host's paths registered as they should be?
+//! `audit`: checks that this host's paths are registered correctly.
 //!
-//! The findings are values; `repair` acts on the same ones.
+//! The findings are returned as values, so that `repair` can act on them.
 
 use super::action::{Done, Query};
 use crate::disk::own::Own;
@@ -22,33 +22,35 @@ Examples:
   qctl disk pr audit /dev/mapper/quorum")]
 pub(super) struct Args {}
 
-/// Something about the registrations that is not as it should be.
+/// A problem with the registrations.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Finding {
-    /// This path is not registered although another one of this host is: its I/O will fail.
+    /// This path is unregistered while another path of this host is registered, so its I/O will
+    /// fail.
     PathUnregistered {
         /// The path's index.
         path: usize,
     },
-    /// This path has another key than the first one of this host.
+    /// This path's key differs from the host's key.
     PathDiffers {
         /// The path's index.
         path: usize,
-        /// The key that it has.
+        /// The path's current key.
         has: Key,
         /// The key of this host.
         wanted: Key,
     },
-    /// A nexus that is no path of this host has this host's key.
+    /// This host's key is registered on a nexus that is not one of its paths.
     KeyElsewhere {
         /// The key.
         key: Key,
         /// The nexus.
         nexus: String,
-        /// The same initiator with another session: this host before a re-login or a reboot.
+        /// Whether the nexus is an earlier session of this initiator, from before a new login or a
+        /// reboot.
         earlier_session: bool,
     },
-    /// The disk does not tell which nexus registered which key.
+    /// The disk does not report which nexus registered which key.
     CannotTell,
 }
 
@@ -72,7 +74,7 @@ impl Query for Args {
     }
 }
 
-/// The key of this host: the holder's path's, else the first registered path's.
+/// Returns this host's key: that of the holding path, or else of the first registered path.
 pub(super) fn own_key(reading: &Reading) -> Option<Key> {
     let mine = |(entry, own): (&scsi::reservation::Registration, Own)| match own {
         Own::Path(_) => Some((entry.key, entry.holder == Some(true))),
@@ -83,7 +85,7 @@ pub(super) fn own_key(reading: &Reading) -> Option<Key> {
     holder.or_else(|| keys.first()).map(|(key, _)| *key)
 }
 
-/// Everything that is wrong, in the order of paths, then of the disk's registrations.
+/// Returns all problems, first in path order and then in the order of the disk's registrations.
 pub(super) fn findings(session: &Session, reading: &Reading) -> Vec<Finding> {
     if reading.own.contains(&Own::Unknown) {
         return vec![Finding::CannotTell];
@@ -125,7 +127,7 @@ pub(super) fn findings(session: &Session, reading: &Reading) -> Vec<Finding> {
     findings
 }
 
-/// The same iSCSI initiator under another session identifier.
+/// Returns whether `nexus` is another session of this host's iSCSI initiator.
 fn is_earlier_session(session: &Session, nexus: &NexusId) -> bool {
     let NexusId::Scsi {
         initiator: TransportId::Iscsi { name: theirs, .. },
@@ -153,7 +155,7 @@ impl Finding {
         }
     }
 
-    /// As a person reads it.
+    /// Describes the finding for the user.
     pub(super) fn words(&self, paths: &[String]) -> String {
         match self {
             Self::PathUnregistered { path } => format!(

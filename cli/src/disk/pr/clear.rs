@@ -40,7 +40,7 @@ Examples:
   qctl disk pr clear DISK --yes --if TOKEN
   qctl disk pr clear /dev/mapper/shelf1 /dev/mapper/shelf2 --unregistered")]
 pub(super) struct Args {
-    /// This host's key; without it, what the disk tells
+    /// This host's key (default: the one that the disk reports)
     #[arg(long, value_name = "KEY")]
     key: Option<KeyArg>,
     /// Remove a stale reservation without being registered, unless its holder defends it
@@ -134,7 +134,8 @@ impl Args {
         let found = actor::find(session, reading, None).ok();
         if let Some(actor) = found.filter(|actor| !session.may_be_unregistered(reading, actor.path))
         {
-            // An arbiter on this very nexus would not remove the key, because it is its own.
+            // An arbiter on this same nexus would not remove the key, because it is the arbiter's
+            // own.
             let holds = state.reservation.and_then(|held| held.key) == Some(actor.key);
             if holds && prepared.refusals.is_empty() {
                 prepared.remedy = Some("stop its user, or leave out --unregistered".to_owned());
@@ -145,7 +146,8 @@ impl Args {
         } else {
             let key = temporary_key::fresh(state);
             let verb = temporary_key::register(None, Some(key), Aptpl::keep(session)?.bit);
-            // REGISTER on the path in doubt conflicts if its present session is registered.
+            // Use the path whose registration is uncertain. REGISTER conflicts if its current
+            // session is registered.
             let path = found.map_or(0, |actor| actor.path);
             change.steps = vec![Step { path, verb }, clear(Actor { path, key })];
         }
@@ -202,7 +204,8 @@ impl Args {
     }
 }
 
-/// Some targets report an empty state under a SCSI-2 reservation, which CLEAR cannot remove.
+/// Fails if another nexus has a SCSI-2 reservation. Some targets then report an empty state, and
+/// CLEAR cannot remove the reservation.
 fn refuse_scsi2_reservation(session: &mut Session) -> Result<(), Failure> {
     let (admission, met) = condition::admission(session, 0);
     session.carry_over(met);
@@ -217,8 +220,8 @@ fn refuse_scsi2_reservation(session: &mut Session) -> Result<(), Failure> {
     ))
 }
 
-/// The key to clear with after the temporary key was refused. A conflict shows that the path's
-/// present session is registered after all.
+/// Finds the key to clear with after the temporary key was refused. A conflict shows that the
+/// path's current session is registered after all.
 fn registered_actor(sender: &mut Sender<'_>, mut failure: Failure) -> Result<Actor, Failure> {
     if failure.exit != Exit::Conflict {
         return Err(failure);

@@ -1,9 +1,10 @@
-//! Runs a verb on the disks of its command line.
+//! Runs a subcommand on the disks of its command line.
 //!
-//! Several disks are handled in parallel, and each succeeds or fails by itself. A dangerous verb
-//! makes two passes: the first plans every disk, and the second opens each disk again and changes
-//! it. No disk stays open in between, because two logins to one iSCSI target as the same nexus
-//! would end each other. For the same reason the units of one target take turns.
+//! Multiple disks are handled in parallel, and each succeeds or fails independently. A dangerous
+//! subcommand makes two passes: the first plans every disk, and the second reopens and changes each
+//! disk. No disk stays open in between, because two logins to one iSCSI target as the same nexus
+//! would terminate each other. For the same reason, the units of one target are changed one at a
+//! time.
 
 use super::action::{Action, Done, Login, Operation, Runner};
 use super::results::{DiskResult, Results};
@@ -18,7 +19,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// The disks of a verb, and how to reach them.
+/// The disks of a subcommand, and how to reach them.
 #[derive(clap::Args, Debug)]
 pub(super) struct DisksArg {
     /// One or more disks: /dev/sdX, /dev/sgN, /dev/disk/by-id/..., /dev/mapper/..., /dev/nvmeXnY,
@@ -29,13 +30,13 @@ pub(super) struct DisksArg {
     #[arg(long, value_name = "DURATION", default_value = "10s",
           value_parser = crate::args::positive_duration)]
     timeout: Duration,
-    /// How commands travel, where the disk leaves a choice
+    /// The interface used to send commands, if the disk supports several
     #[arg(long, value_name = "WAY")]
     via: Option<Via>,
 }
 
 impl DisksArg {
-    /// Runs the verb and prints its result.
+    /// Runs the subcommand and prints its result.
     pub(super) fn run(self, action: &Action, context: &mut Context) -> Result<Exit, Failure> {
         let interrupts = Interrupts::catch_with_hangup(context.output.is_json());
         let runner = Runner {
@@ -71,12 +72,12 @@ struct Several<'a> {
     targets: BTreeMap<String, Mutex<()>>,
 }
 
-/// What the first pass found on one disk.
+/// The result of the planning pass for one disk.
 struct Planned<'a> {
     disk: &'a DiskArg,
     result: DiskResult,
     wwid: Option<String>,
-    /// The token of the disk's own plan, or `None` if the verb cannot run on this disk.
+    /// The token of the disk's own plan, or `None` if the subcommand cannot run on this disk.
     token: Option<String>,
     met: Vec<Met>,
 }
@@ -172,7 +173,8 @@ impl<'a> Several<'a> {
         }
     }
 
-    /// Why the plan with this token is not carried out. A dry run needs no consent.
+    /// Returns an error if the plan with this token has not been confirmed. A dry run needs no
+    /// confirmation.
     fn lacks_consent(&self, consent: &Consent, token: &str) -> Option<Failure> {
         let unstable = self.disks.iter().find(|disk| plan::unstable(&disk.disk));
         let why = match (&consent.token, unstable) {
@@ -237,7 +239,7 @@ fn refuse_duplicates<'a>(
     Ok(())
 }
 
-/// One token for all plans. Each disk's own token covers its WWID and its state.
+/// Combines all plans into one token. Each disk's own token covers its WWID and its state.
 fn token(planned: &[Planned<'_>]) -> String {
     let mut lines: Vec<String> = planned
         .iter()

@@ -1,4 +1,4 @@
-//! `move` and `replace-lost`: a reservation gets another holder without anybody's being preempted.
+//! `move` and `replace-lost`: change a reservation's holder without preemption.
 
 use super::action::{Operation, Prepared};
 use super::actor::{self, Actor};
@@ -27,13 +27,13 @@ Examples:
   qctl disk pr move DISK --to iqn.2026-01.example:node2 --target-port 1 \\
       --new-key 0x1a2c --dry-run")]
 pub(super) struct MoveArgs {
-    /// The initiator port that shall hold, as `qctl disk show` prints it
+    /// The new holder's initiator port, as `qctl disk show` prints it
     #[arg(long, value_name = "INITIATOR", value_parser = args::initiator)]
     to: TransportId,
-    /// The relative identifier of the target port that it uses
+    /// The relative identifier of the new holder's target port
     #[arg(long, value_name = "NUMBER")]
     target_port: u16,
-    /// The key that it shall have
+    /// The new holder's key
     #[arg(long, value_name = "KEY")]
     new_key: KeyArg,
     /// Unregister this host afterwards
@@ -41,7 +41,7 @@ pub(super) struct MoveArgs {
     unregister: bool,
     #[command(flatten)]
     aptpl: AptplArgs,
-    /// This host's key; without it, what the disk tells
+    /// This host's key (default: the one that the disk reports)
     #[arg(long, value_name = "KEY")]
     key: Option<KeyArg>,
     #[command(flatten)]
@@ -58,7 +58,7 @@ and holds.
 Examples:
   qctl disk pr replace-lost DISK --new-key 0x1a2c --type we --dry-run")]
 pub(super) struct ReplaceLostArgs {
-    /// The key that this host shall have
+    /// This host's new key
     #[arg(long, value_name = "KEY")]
     new_key: KeyArg,
     /// we, ea, we-ro, ea-ro, we-ar or ea-ar

@@ -23,10 +23,11 @@ This host must be registered. Ends with 24 when another holds a reservation.
 Examples:
   qctl disk pr reserve /dev/sdb --type we-ro")]
 pub(super) struct ReserveArgs {
-    /// What the others may do; scsi:5 and nvme:3 name a type by its number
+    /// The reservation type, which decides what other hosts may do; scsi:5 and nvme:3 name a type
+    /// by its number
     #[arg(long = "type", value_name = "TYPE", value_parser = named::kind())]
     kind: ReservationType,
-    /// This host's key; without it, what the disk tells
+    /// This host's key (default: the one that the disk reports)
     #[arg(long, value_name = "KEY")]
     key: Option<KeyArg>,
 }
@@ -44,10 +45,10 @@ nothing on this host uses the disk. Otherwise the command exits with 36.
 Examples:
   qctl disk pr release /dev/sdb")]
 pub(super) struct ReleaseArgs {
-    /// The type that is held; without it, what the disk tells
+    /// The type that is held (default: the one that the disk reports)
     #[arg(long = "type", value_name = "TYPE", value_parser = named::kind())]
     kind: Option<ReservationType>,
-    /// This host's key; without it, what the disk tells
+    /// This host's key (default: the one that the disk reports)
     #[arg(long, value_name = "KEY")]
     key: Option<KeyArg>,
 }
@@ -75,7 +76,7 @@ impl Operation for ReserveArgs {
     }
 }
 
-/// Is this the reservation of this key and type?
+/// Checks that the actor's key holds a reservation of type `kind`.
 pub(super) fn is_held(
     after: &Condition,
     actor: Actor,
@@ -164,7 +165,7 @@ impl Operation for ReleaseArgs {
             let released = vec![release(actor.path)];
             [preempt.preempt_steps(), released, preempt.register_steps()].concat()
         } else {
-            // The disk decides: RELEASE through a path that does not hold changes nothing.
+            // Try every path, because RELEASE has no effect on a path that is not the holder.
             let paths = actor::paths_with_key(session, reading, actor);
             may_be_elsewhere = holder != Own::Unknown || with_key().count() > paths.len();
             paths.into_iter().map(release).collect()
@@ -172,7 +173,7 @@ impl Operation for ReleaseArgs {
         let is_shared = with_key().any(|(entry, own)| own_key::is_foreign(session, entry, own));
         let disk = session.name().to_owned();
         let expectation = move |after: &Condition| {
-            // Another host may hold it by now: then it was released all the same.
+            // If another host holds the disk by now, the release still succeeded.
             if change::read_back_of(after, &disk)?.state.reservation != Some(held) {
                 Ok(())
             } else if may_be_elsewhere {
@@ -193,7 +194,8 @@ impl Operation for ReleaseArgs {
     }
 }
 
-/// `is_shared`: another initiator is known to have the key.
+/// Returns the error for a reservation that `key` holds through another nexus. `is_shared` means
+/// that another initiator is known to have the key.
 fn held_elsewhere(disk: &str, key: Key, is_shared: bool) -> Failure {
     let next = if is_shared {
         own_key::shared_key_step(disk, key)

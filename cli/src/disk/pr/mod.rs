@@ -1,4 +1,4 @@
-//! `qctl disk pr`: persistent reservations, verb by verb.
+//! `qctl disk pr`: one subcommand for each persistent reservation operation.
 
 mod action;
 mod actor;
@@ -53,40 +53,41 @@ enum Command {
     Session(script::Args),
 }
 
-/// The verbs. `D` names their disks: a command line has some, and a line of a session has none.
+/// The subcommands. `D` holds their disks: a command line has some, and a line in a session has
+/// none.
 #[derive(clap::Subcommand, Debug)]
 enum Verb<D: clap::Args> {
-    /// Who is registered: the keys
+    /// List the registered keys
     Keys(On<D, read::KeysArgs>),
-    /// Who holds the reservation; 36 when nobody does
+    /// Show the reservation's holder; exits with 36 if there is none
     Holder(On<D, read::HolderArgs>),
-    /// Who is registered by which nexus, and who holds what
+    /// Show each registration with its nexus, and the reservation
     Status(On<D, read::StatusArgs>),
-    /// What the disk, and this way to it, can do
+    /// Show the capabilities of the disk and its transport
     Capabilities(On<D, read::CapabilitiesArgs>),
-    /// Whether this host's paths are registered as they should be; 36 when not
+    /// Check that this host's paths are registered correctly; exits with 36 if not
     Audit(On<D, audit::Args>),
     /// Register this host's paths
     Register(On<D, register::Args>),
-    /// Remove this host's registration (a reservation that it holds goes with it)
+    /// Remove this host's registration, and any reservation that it holds
     Unregister(On<D, unregister::Args>),
     /// Take the reservation
     Reserve(On<D, hold::ReserveArgs>),
-    /// Give the reservation back, and stay registered
+    /// Release the reservation, and stay registered
     Release(On<D, hold::ReleaseArgs>),
     /// Remove the reservation and every registration (dangerous)
     Clear(On<D, clear::Args>),
-    /// Remove another's registrations, and take over its reservation (dangerous)
+    /// Remove another host's registrations, and take over its reservation (dangerous)
     Preempt(On<D, preempt::Args>),
     /// Hand the reservation to another nexus (dangerous)
     Move(On<D, handover::MoveArgs>),
     /// Replace a reservation that the disk lost (dangerous)
     ReplaceLost(On<D, handover::ReplaceLostArgs>),
-    /// Register those of this host's paths that `audit` finds wrong (dangerous)
+    /// Fix the registrations of this host's paths that `audit` reports (dangerous)
     Repair(On<D, repair::Args>),
 }
 
-/// The disks of a verb, and its own options.
+/// A subcommand's disks and its own options.
 #[derive(clap::Args, Debug)]
 struct On<D: clap::Args, V: clap::Args> {
     #[command(flatten)]
@@ -96,7 +97,7 @@ struct On<D: clap::Args, V: clap::Args> {
 }
 
 impl Args {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.command {
             Command::Verb(verb) => {

@@ -38,14 +38,14 @@ pub(super) struct OwnPreempt<'a> {
 }
 
 impl OwnPreempt<'_> {
-    /// The whole change: preempt, then register every working path.
+    /// Prepares the whole change: preempt, then register every working path.
     pub(super) fn prepare(&self, name: &'static str) -> Prepared {
         let (actor, kind, takes) = (self.actor, self.kind(), self.takes());
         let mut steps = self.preempt_steps();
         steps.extend(self.register_steps());
         let paths: Vec<usize> = steps.iter().map(|step| step.path).collect();
         let working = self.session.working().len();
-        // The kernel's calls hide how many paths a map has.
+        // The kernel's ioctls hide how many paths a multipath map has.
         let knows_paths = self.session.disk.paths[actor.path].way != Way::IocPr;
         let disk = self.session.name().to_owned();
         let expectation = move |after: &Condition| {
@@ -83,7 +83,7 @@ impl OwnPreempt<'_> {
         }
     }
 
-    /// The commands after which only the acting path has the key.
+    /// Returns the commands after which only the acting path has the key.
     pub(super) fn preempt_steps(&self) -> Vec<Step> {
         let Actor { path, key } = self.actor;
         let preempt = |sender| Verb::Preempt {
@@ -112,7 +112,7 @@ impl OwnPreempt<'_> {
         verbs.into_iter().map(|verb| Step { path, verb }).collect()
     }
 
-    /// The commands that give the key to the other working paths.
+    /// Returns the commands that register the key on the other working paths.
     pub(super) fn register_steps(&self) -> Vec<Step> {
         register_other_paths(self.session, self.reading, self.actor, &self.aptpl)
     }
@@ -191,7 +191,7 @@ pub(super) fn register_other_paths(
     if aptpl.can.host_registration {
         return Vec::new();
     }
-    // Through the kernel's calls, one path stands for all paths of a map.
+    // With the kernel's ioctls, one path stands for all paths of a multipath map.
     let is_map = session.disk.paths[actor.path].way == Way::IocPr;
     let paths = session
         .working()
@@ -207,7 +207,7 @@ pub(super) fn register_other_paths(
     paths.map(step).collect()
 }
 
-/// Whether this registration is certainly of a path of this host that cannot be used now.
+/// Returns whether the registration certainly belongs to a path of this host that is down.
 pub(super) fn is_dead_path(session: &Session, entry: &Registration, own: Own) -> bool {
     match own {
         Own::Path(path) => !session.working().contains(&path),
@@ -221,7 +221,7 @@ pub(super) fn is_dead_path(session: &Session, entry: &Registration, own: Own) ->
                 return false;
             };
             let mut portals = (0..=u8::MAX).take(PORTALS_MAX);
-            // If every portal of the URL works, the session is that of a portal which it omits.
+            // If every portal in the URL works, the session belongs to a portal that the URL omits.
             first.way == Way::Iscsi
                 && session.lacks_paths()
                 && ours == theirs
@@ -231,8 +231,8 @@ pub(super) fn is_dead_path(session: &Session, entry: &Registration, own: Own) ->
     }
 }
 
-/// Whether this registration is known to be another initiator's, and not that of a dead path or an
-/// old session of this host.
+/// Returns whether the registration is known to belong to another initiator, rather than to a dead
+/// path or an old session of this host.
 pub(super) fn is_foreign(session: &Session, entry: &Registration, own: Own) -> bool {
     let paths = &session.disk.paths;
     let has_our_name = own::iscsi_port(entry.nexus.as_ref()).is_some_and(|(theirs, _)| {
@@ -248,8 +248,8 @@ pub(super) fn is_foreign(session: &Session, entry: &Registration, own: Own) -> b
     own == Own::Other && !has_our_name && knows_initiators
 }
 
-/// Whether several sessions with this key match the same path. At most one is its present session,
-/// and the disk does not show which.
+/// Returns whether several sessions with this key match the same path. At most one is its current
+/// session, and the disk does not show which.
 pub(super) fn has_twin(session: &Session, reading: &Reading, key: Key, own: Own) -> bool {
     let Own::Path(path) = own else { return false };
     let twins = reading.entries().filter(|(entry, other)| {
@@ -260,8 +260,8 @@ pub(super) fn has_twin(session: &Session, reading: &Reading, key: Key, own: Own)
     twins.count() > 1
 }
 
-/// Whether a dead path has this key, and only paths of this host have it. Preempting the key then
-/// affects no other host, and needs no consent.
+/// Returns whether a dead path has this key, and only paths of this host have it. Preempting the
+/// key then affects no other host, and needs no confirmation.
 pub(super) fn is_only_on_own_paths(session: &Session, reading: &Reading, key: Key) -> bool {
     let with_key = || reading.entries().filter(|(entry, _)| entry.key == key);
     with_key().any(|(entry, own)| is_dead_path(session, entry, own))
@@ -269,7 +269,7 @@ pub(super) fn is_only_on_own_paths(session: &Session, reading: &Reading, key: Ke
             .all(|(entry, own)| matches!(own, Own::Path(_)) || is_dead_path(session, entry, own))
 }
 
-/// The command that takes this key back from other nexuses.
+/// Returns the command line that takes `key` back from other nexuses.
 pub(super) fn command(disk: &str, key: Key) -> String {
     format!(
         "qctl disk pr preempt {} --own-key --key {key}",
@@ -277,7 +277,8 @@ pub(super) fn command(disk: &str, key: Key) -> String {
     )
 }
 
-/// The next step for a key that another initiator has too. Preempting the key would hit that one.
+/// Returns the next step for a key shared with another initiator, which preempting would also
+/// affect.
 pub(super) fn shared_key_step(disk: &str, key: Key) -> String {
     format!(
         "qctl disk show {}   (another initiator has {key}: release or unregister it there)",
@@ -285,7 +286,7 @@ pub(super) fn shared_key_step(disk: &str, key: Key) -> String {
     )
 }
 
-/// The next steps for a key that is registered only at nexuses which this host cannot use.
+/// Returns the next steps for a key that is registered only at nexuses which this host cannot use.
 pub(super) fn removal_steps(disk: &str, key: Key) -> String {
     let name = quoted(disk);
     format!(
@@ -295,7 +296,7 @@ pub(super) fn removal_steps(disk: &str, key: Key) -> String {
     )
 }
 
-/// One remark for each key other than `key` that a dead path of this host has.
+/// Returns a remark for each key other than `key` that a dead path of this host has.
 pub(super) fn old_key_remarks(session: &Session, reading: &Reading, key: Key) -> Vec<String> {
     let mut old: Vec<Key> = (reading.entries())
         .filter(|(entry, own)| entry.key != key && is_dead_path(session, entry, *own))
@@ -307,7 +308,7 @@ pub(super) fn old_key_remarks(session: &Session, reading: &Reading, key: Key) ->
     old.into_iter().map(remark).collect()
 }
 
-/// The remark for a path that is down while this host's key changes from `old` to `key`.
+/// Returns the remark for a path that is down while this host's key changes from `old` to `key`.
 pub(super) fn old_key_remark(session: &Session, old: Key, key: Key) -> String {
     format!(
         "a path that is down keeps the old key {old}, so preempting {key} does not fence it; \

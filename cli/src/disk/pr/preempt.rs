@@ -1,7 +1,7 @@
 //! `preempt`: removes a key's registrations, and takes over its reservation.
 //!
-//! GOOD from PREEMPT is not "I hold it": it takes over only when the victim is the holder, so the state
-//! is read back and judged by that (SPC-4 5.13.11.2.5).
+//! GOOD from PREEMPT does not mean that this host holds the reservation, which is taken over only
+//! if the victim is the holder (SPC-4 5.13.11.2.5). The state is therefore read back and validated.
 
 use super::action::{Operation, Prepared};
 use super::actor::{self, Actor};
@@ -44,19 +44,19 @@ Examples:
   qctl disk pr preempt DISK --victim holder
   qctl disk pr preempt DISK --own-key --type ea-ro")]
 pub(super) struct Args {
-    /// Whose registrations go: a key, or `holder`
+    /// The registrations to remove: a key, or `holder`
     #[arg(long, value_name = "KEY", required_unless_present = "own_key")]
     victim: Option<Victim>,
-    /// Allow this host's own key as the victim; without --victim, it is the victim
+    /// Allow this host's own key as the victim, and make it the default for --victim
     #[arg(long)]
     own_key: bool,
-    /// PREEMPT, not PREEMPT AND ABORT
+    /// Send PREEMPT instead of PREEMPT AND ABORT
     #[arg(long)]
     no_abort: bool,
-    /// The type to hold when the victim is the holder; without it, the type in force
+    /// The type to hold if the victim is the holder (default: the current type)
     #[arg(long = "type", value_name = "TYPE", value_parser = named::kind())]
     kind: Option<ReservationType>,
-    /// This host's key; without it, what the disk tells
+    /// This host's key (default: the one that the disk reports)
     #[arg(long, value_name = "KEY")]
     key: Option<KeyArg>,
     #[command(flatten)]
@@ -89,7 +89,7 @@ impl FromStr for Victim {
 }
 
 impl Victim {
-    /// The key to preempt, or `None` for all other registrants.
+    /// Returns the key to preempt, or `None` for all other registrants.
     fn resolve(&self, reading: &Reading, disk: &str) -> Result<Option<Key>, Failure> {
         let state = &reading.state;
         let missing = |message| {
@@ -122,7 +122,7 @@ impl Operation for Args {
 
     fn prepare(&self, session: &mut Session, reading: &Reading) -> Result<Prepared, Failure> {
         if let Some(zero @ Victim::Zero) = &self.victim {
-            // An invalid argument is reported before anything about this host.
+            // Report an invalid argument before any problem with this host's registration.
             zero.resolve(reading, session.name())?;
         }
         let actor = actor::find(session, reading, self.key.as_ref())?;
@@ -196,7 +196,8 @@ impl Args {
         }
     }
 
-    /// PREEMPT of key 0. It unregisters every other nexus, including this host's other paths.
+    /// Prepares a PREEMPT of key 0, which unregisters every other nexus, including this host's
+    /// other paths.
     fn of_all_registrants(
         &self,
         session: &mut Session,
@@ -267,8 +268,8 @@ impl Args {
         Step { path, verb }
     }
 
-    /// The type of the command; it counts only when the victim is the holder, and then stays the same
-    /// unless the user says otherwise.
+    /// Returns the reservation type to send, by default the current one. It matters only if the
+    /// victim is the holder.
     fn kind_to_hold(&self, reading: &Reading) -> ReservationType {
         let in_force = reading.state.reservation.map(|held| held.kind);
         self.kind
@@ -277,16 +278,16 @@ impl Args {
     }
 }
 
-/// What a PREEMPT of this key would do.
+/// The predicted effect of preempting a key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Effect {
-    /// Who loses what, a line each.
+    /// A description of each loss, one per line.
     pub(crate) words: Vec<String>,
-    /// The reservation would be taken over.
+    /// Whether the reservation would be taken over.
     pub(crate) takes: bool,
 }
 
-/// What a PREEMPT of this key would do to the disk as it was read (SPC-4 5.13.11.2).
+/// Predicts the effect of preempting `victim` in the state `reading` (SPC-4 5.13.11.2).
 pub(crate) fn effect_of_preempt(reading: &Reading, victim: Key, abort: bool) -> Effect {
     let held = reading.state.reservation;
     let takes = held.is_some_and(|held| held.key == Some(victim));

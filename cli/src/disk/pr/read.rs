@@ -1,4 +1,4 @@
-//! The verbs that read: `keys`, `holder`, `status`, `capabilities`.
+//! The read-only subcommands: `keys`, `holder`, `status`, `capabilities`.
 
 use super::action::{Done, Query};
 use crate::disk::session::{About, Met, Reading, Session};
@@ -42,7 +42,7 @@ Examples:
   qctl disk pr capabilities /dev/sdb")]
 pub(super) struct CapabilitiesArgs {}
 
-/// What a verb that reads the state prints of it.
+/// The part of the state that a subcommand prints.
 #[derive(Clone, Copy)]
 enum Part {
     Keys,

@@ -1,4 +1,4 @@
-//! `register`: on every path of this host, each read back.
+//! `register`: registers a key on every path of this host, and reads each registration back.
 
 use super::action::{Operation, Prepared};
 use super::{actor, own_key};
@@ -34,18 +34,18 @@ pub(super) struct Args {
     /// Replace the key that a path has now
     #[arg(long, conflicts_with = "ignore_existing")]
     replace: bool,
-    /// The key to replace; without it, the one that the disk reports for each path
+    /// The key to replace (default: the one that the disk reports for each path)
     #[arg(long, value_name = "KEY", requires = "replace")]
     old_key: Option<KeyArg>,
-    /// REGISTER AND IGNORE EXISTING KEY: whatever the path has now
+    /// REGISTER AND IGNORE EXISTING KEY: replace whatever key the path has
     #[arg(long)]
     ignore_existing: bool,
     #[command(flatten)]
     aptpl: AptplArgs,
-    /// ALL_TG_PT: through every target port at once
+    /// ALL_TG_PT: register through every target port at once
     #[arg(long)]
     all_target_ports: bool,
-    /// SPEC_I_PT: this initiator port too, as `qctl disk show` prints it; may be repeated
+    /// SPEC_I_PT: also register this initiator port, as `qctl disk show` prints it; may be repeated
     #[arg(long, value_name = "INITIATOR", value_parser = args::initiator,
           conflicts_with_all = ["ignore_existing", "replace"])]
     spec_initiator: Vec<TransportId>,
@@ -140,7 +140,7 @@ impl Operation for Args {
 }
 
 impl Args {
-    /// What this path is sent; nothing when it has the key already.
+    /// Returns the command for `path`, or `None` if it already has the key.
     fn verb_for(
         &self,
         session: &Session,
@@ -179,7 +179,8 @@ impl Args {
                 failure.next = "name the key to replace with --old-key".to_owned();
                 return Err(failure);
             }
-            // REGISTER with reservation key 0 lets the disk decide: it conflicts if there is one.
+            // Let the disk decide: REGISTER with reservation key 0 conflicts if the path is already
+            // registered.
             (None, Err(CannotTell)) => None,
         };
         match existing {
@@ -223,8 +224,8 @@ impl Args {
     }
 }
 
-/// The options of a REGISTER that changes or removes the registration of this path. LIO accepts
-/// that for a registration made with ALL_TG_PT only if the bit is set again.
+/// Returns the options for a REGISTER that changes or removes this path's registration. If it was
+/// made with ALL_TG_PT, LIO requires that bit to be set again.
 pub(super) fn options_for(reading: &Reading, path: usize, aptpl: &Aptpl) -> RegisterOptions {
     let mut entries = reading.entries();
     RegisterOptions {
@@ -235,7 +236,7 @@ pub(super) fn options_for(reading: &Reading, path: usize, aptpl: &Aptpl) -> Regi
     }
 }
 
-/// Is this key registered for each of these paths?
+/// Checks that `key` is registered for each of `paths`.
 pub(super) fn is_registered(
     after: &Condition,
     key: Key,

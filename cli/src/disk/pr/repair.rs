@@ -1,5 +1,5 @@
-//! `repair`: registers the paths of this host that `audit` finds wrong, under the key that this host has.
-//! Without `--own-key` it never touches a nexus that is not a working path of this host.
+//! `repair`: registers this host's key on the paths for which `audit` reports a problem. Without
+//! `--own-key`, it touches only this host's working paths.
 
 use super::action::{Operation, Prepared};
 use super::actor;
@@ -36,7 +36,7 @@ pub(super) struct Args {
     /// Remove this host's key from dead paths and old sessions too, by preempting it
     #[arg(long)]
     own_key: bool,
-    /// This host's key, for --own-key on a disk that does not report whose key is whose
+    /// This host's key, for --own-key on a disk that does not report each key's registrant
     #[arg(long, value_name = "KEY", requires = "own_key")]
     key: Option<KeyArg>,
     #[command(flatten)]
@@ -124,7 +124,7 @@ impl Operation for Args {
     }
 }
 
-/// The command that repairs this finding, if it is about a path of this host.
+/// Returns the command that repairs `finding`, if it concerns a path of this host.
 fn step(reading: &Reading, finding: &Finding, key: Key, aptpl: &Aptpl) -> Option<Step> {
     let (path, existing) = match finding {
         Finding::PathUnregistered { path } => (*path, None),
@@ -179,7 +179,7 @@ mod tests {
         assert!(matches!(answer, Answer::Done(_)), "{answer:?}");
     }
 
-    /// What `audit` finds, and what is left of it after `repair` has sent its steps.
+    /// Returns the findings of `audit` before and after a repair.
     fn found_and_left(session: &mut Session) -> (Vec<Finding>, Vec<Finding>) {
         let aptpl = Aptpl::keep(session).ok().unwrap();
         let reading = session

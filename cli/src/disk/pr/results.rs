@@ -1,4 +1,4 @@
-//! The report of a verb that ran on several disks.
+//! The report of a subcommand that ran on several disks.
 
 use super::action::Done;
 use crate::exit::{Exit, Failure, Outcome};
@@ -7,8 +7,8 @@ use scsi::iscsi::initiator::Url;
 use serde_json::{Value, json};
 use std::io::{self, Write};
 
-/// What the verb would have printed for one disk alone. It is rendered at once, so that it can
-/// leave the disk's thread.
+/// The subcommand's output for one disk. It is rendered immediately, so that it can be sent from
+/// the disk's thread.
 #[derive(Clone)]
 pub(super) struct DiskResult {
     name: String,
@@ -70,8 +70,8 @@ impl Results {
         }
     }
 
-    /// The result of the whole command. An unknown outcome on any disk decides its exit code, then
-    /// the first failure, then the first answer "no".
+    /// Returns the result of the whole command. In order of priority, its exit code comes from an
+    /// unknown outcome, the first failure, or the first negative result.
     pub(super) fn finish(self) -> Result<Done, Failure> {
         let failed = || self.results.iter().filter(|one| one.error.is_some());
         let unknown = failed().find(|one| one.outcome() == Some(Outcome::Unknown));

@@ -1,4 +1,5 @@
-//! `session`: several verbs on one disk that is opened once. Over iSCSI they share one login.
+//! `session`: runs several subcommands on a disk that is opened once. Over iSCSI they share one
+//! login.
 
 use super::Verb;
 use super::action::{Action, Login, Runner};
@@ -9,7 +10,7 @@ use crate::interrupt::Interrupts;
 use clap::Parser as _;
 use std::io::{self, BufRead as _, Read as _};
 
-/// The longest line that is read from standard input.
+/// Maximum length of a line on standard input.
 const LINE_BYTES_MAX: u64 = 64 * 1024;
 
 /// `qctl disk pr session`.
@@ -46,7 +47,8 @@ struct Line {
 struct NoDisks {}
 
 impl Args {
-    /// Runs the verbs in order. Those given as arguments are all parsed before the first one runs.
+    /// Runs the subcommands in order. Those given as arguments are all parsed before the first one
+    /// runs.
     pub(super) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let interrupts = Interrupts::catch_with_hangup(context.output.is_json());
         let actions: Box<dyn Iterator<Item = Result<Option<Action>, Failure>>> =

@@ -30,7 +30,7 @@ Examples:
   qctl disk pr unregister /dev/sdb --key 0x1a2b
       where the disk does not tell whose key is whose")]
 pub(super) struct Args {
-    /// The key that this host has registered; without it, what the disk tells
+    /// The key that this host has registered (default: the one that the disk reports)
     #[arg(long, value_name = "KEY")]
     key: Option<KeyArg>,
     #[command(flatten)]
@@ -112,7 +112,7 @@ impl Operation for Args {
 }
 
 impl Args {
-    /// The working paths to unregister, each with its key.
+    /// Returns the working paths to unregister, each with its key.
     fn actors(&self, session: &Session, reading: &Reading) -> Result<Vec<Actor>, Failure> {
         let actor = actor::find(session, reading, self.key.as_ref()).map_err(|mut failure| {
             if failure.exit == Exit::Conflict {
@@ -149,7 +149,7 @@ const fn holder_words(holds: bool) -> &'static str {
     }
 }
 
-/// What must be true after the change.
+/// The expected state after the change.
 struct Expected {
     disk: String,
     paths: Vec<usize>,
@@ -160,7 +160,7 @@ struct Expected {
     /// The registrations of other initiators that have one of the keys.
     foreign: Vec<(Key, String)>,
     lacks_paths: bool,
-    /// The user named one key, so other keys of this host may stay.
+    /// Whether the user named one key, in which case this host's other keys may remain.
     names_key: bool,
 }
 

@@ -1,5 +1,5 @@
-//! The command that runs while a reservation is held, under a keeper: nothing of it outlasts `qctl`, and nothing that it
-//! leaves behind outlasts it.
+//! Runs a command under a keeper while a reservation is held. The command cannot outlive `qctl`,
+//! and its descendants cannot outlive the command.
 
 use quorum::keeper::{AtTheEnd, Fate, Job, Kept, Report};
 use quorum_core::Instant;
@@ -8,13 +8,14 @@ use std::io;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::time::Duration;
 
-/// No proof of a reservation runs out by itself: a century after the machine was started.
+/// A deadline a century after boot, used because the reservation does not expire.
 const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
-/// A keeper that says nothing for so long after its KILL was due is stopped, or broken.
+/// How long to wait for the keeper after its KILL was due, before assuming that it is stopped or
+/// broken.
 const KEEPER_LATE: Duration = Duration::from_secs(2);
 
-/// The kernel's KILL, as a shell tells it.
+/// The shell's exit status for SIGKILL.
 const KILLED: u8 = 128 + 9;
 
 /// A running command.
@@ -25,7 +26,7 @@ pub(super) struct Child {
 }
 
 impl Child {
-    /// Starts it; it finds the disk's name in `QCTL_DISK`.
+    /// Starts the command, with the disk's name in `QCTL_DISK`.
     pub(super) fn start(
         program: &OsStr,
         arguments: &[OsString],
@@ -54,7 +55,7 @@ impl Child {
         })
     }
 
-    /// Its status for the shell, if it has ended, and with it all that it had started.
+    /// Returns the exit status if the command and all its descendants have exited.
     pub(super) fn ended(&mut self) -> Option<u8> {
         while self.status.is_none() {
             match self.fates.try_recv() {
@@ -66,7 +67,7 @@ impl Child {
         self.status
     }
 
-    /// Ends it: TERM, and KILL after the grace. Its status for the shell.
+    /// Stops the command with TERM, followed by KILL after `grace`, and returns its exit status.
     pub(super) fn stop(&mut self, grace: Duration) -> u8 {
         if let Some(status) = self.ended() {
             return status;
@@ -75,7 +76,7 @@ impl Child {
         let mut patience = grace + KEEPER_LATE;
         loop {
             match self.fates.recv_timeout(patience) {
-                // What is killed and does not die hangs in the kernel: it is waited for.
+                // A process that survives KILL is stuck in the kernel, so keep waiting for it.
                 Ok(Fate::Told(Report::Killing { .. })) => patience = FOR_EVER,
                 Ok(fate) => self.status = status(fate),
                 Err(_) => self.kept.kill_keeper(),
@@ -87,7 +88,7 @@ impl Child {
     }
 }
 
-/// What the last word about a command means for the shell.
+/// Returns the shell exit status if `fate` is the keeper's final report.
 fn status(fate: Fate) -> Option<u8> {
     match fate {
         Fate::Told(Report::Ended { status }) => Some(status),

@@ -1,7 +1,7 @@
-//! Holding an SPC-2 reservation for as long as a command runs, or until a signal comes.
+//! Holds an SPC-2 reservation while a command runs, or until a signal arrives.
 //!
-//! The reservation is looked after, not defended: a reset or another host may take it, and then whatever
-//! relied on it must stop. `qctl arbitrate --mode scsi2` is what defends.
+//! The reservation is monitored but not defended. A reset or another host may take it, and anything
+//! that relied on it must then stop. Use `qctl arbitrate --mode scsi2` to defend a reservation.
 
 use super::child::Child;
 use crate::disk::session::Session;
@@ -12,28 +12,28 @@ use scsi::reservation::{Answer, AttentionKind, Verb};
 use std::ffi::OsString;
 use std::time::Duration;
 
-/// How often the reservation is looked after.
+/// Interval between checks of the reservation.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a command may take to stop after TERM, before KILL.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// How often the command is looked at.
+/// Interval between checks of the command.
 const CHILD_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Why the hold ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Ended {
-    /// A signal came.
+    /// A signal arrived.
     Signal,
-    /// The command ended, with this status for the shell.
+    /// The command exited with this status.
     Command(u8),
-    /// The reservation is gone; why.
+    /// The reservation was lost, for the given reason.
     Lost(String),
 }
 
-/// Holds until the command ends (or, without one, until a signal comes), or until the reservation is
-/// gone.
+/// Holds the reservation until it is lost or the command exits. Without a command, waits for a
+/// signal instead.
 pub(super) fn hold(
     session: &mut Session,
     interrupts: &Interrupts,
@@ -49,13 +49,13 @@ pub(super) fn hold(
     };
     let ended = watch(session, interrupts, path, child.as_mut());
     if let Some(child) = &mut child {
-        // Nothing that it has started outlasts the hold.
+        // None of the command's processes may outlive the hold.
         child.stop(GRACE);
     }
     Ok(ended)
 }
 
-/// The command could not be started: the reservation is given back.
+/// Releases the reservation after the command failed to start, and returns the error.
 fn not_started(
     session: &mut Session,
     path: usize,
@@ -88,7 +88,7 @@ fn watch(
         if interrupts.came() {
             match child.as_deref_mut() {
                 None => return Ended::Signal,
-                // The command is told, and its end is the end.
+                // Stop the command, and finish with its exit status.
                 Some(child) => return Ended::Command(child.stop(GRACE)),
             }
         }
@@ -102,7 +102,7 @@ fn watch(
     }
 }
 
-/// Why the reservation is gone, if it is.
+/// Returns why the reservation was lost, if it was.
 fn look(session: &mut Session, path: usize) -> Option<String> {
     let exchange = session.perform(path, &Verb::TestUnitReady);
     let ending = exchange
@@ -121,7 +121,7 @@ fn look(session: &mut Session, path: usize) -> Option<String> {
     }
     match &exchange.answer {
         Answer::Conflict { .. } => Some("another nexus has the disk".to_owned()),
-        // Whether the reservation is there cannot be told, and was not told to be gone.
+        // These responses do not confirm the reservation, but do not show that it is lost either.
         Answer::Done(_)
         | Answer::Attention(_)
         | Answer::Refused(_)

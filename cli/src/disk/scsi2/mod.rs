@@ -1,7 +1,7 @@
 //! `qctl disk scsi2`: SPC-2 RESERVE and RELEASE.
 //!
-//! Who holds an SPC-2 reservation is unknowable from outside; what can be known is whether this path is
-//! shut out, and that is what is read back.
+//! The holder of an SPC-2 reservation cannot be queried, so the read-back only checks whether this
+//! path is locked out.
 
 mod child;
 mod hold;
@@ -34,7 +34,7 @@ pub(crate) struct Args {
 
 #[derive(clap::Subcommand, Debug)]
 enum Scsi2 {
-    /// Reserve the whole disk for this path (24 when another has it)
+    /// Reserve the whole disk for this path (exits with 24 if another nexus holds it)
     Reserve(ReserveArgs),
     /// Release this path's reservation
     Release(ReleaseArgs),
@@ -55,10 +55,11 @@ Examples:
 pub(crate) struct ReserveArgs {
     #[command(flatten)]
     disk: DiskArg,
-    /// Keep it until a signal comes, then release it
+    /// Keep the reservation until a signal arrives, then release it
     #[arg(long, conflicts_with = "command")]
     hold: bool,
-    /// Run this while it is reserved, then release it; its status is the exit code
+    /// Run this command while the disk is reserved, then release it and exit with the command's
+    /// status
     #[arg(last = true, value_name = "CMD")]
     command: Vec<OsString>,
 }
@@ -77,7 +78,7 @@ pub(crate) struct ReleaseArgs {
 }
 
 impl Args {
-    /// Runs the verb.
+    /// Runs the subcommand.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         match self.verb {
             Scsi2::Reserve(args) => args.run(context),
@@ -90,11 +91,11 @@ impl Args {
 const PATH: usize = 0;
 
 impl ReserveArgs {
-    /// Reserves, and holds where that is asked.
+    /// Reserves the disk, and holds the reservation if requested.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let interrupts = Interrupts::catch(context.output.is_json());
         program::refuse_unknown(&self.command).map_err(|failure| {
-            // As for a command that cannot be started for another reason.
+            // Use the same exit code as for any other failure to start the command.
             let is_slip = failure.exit == Exit::Usage;
             let exit = if is_slip {
                 Exit::Usage
@@ -118,7 +119,7 @@ impl ReserveArgs {
             context.output.report(&reserved)?;
             return Ok(Exit::Done);
         }
-        // With a command, stdout is the command's.
+        // With a command, stdout is left to the command.
         if self.hold {
             context.output.event(&reserved)?;
         }
@@ -147,7 +148,7 @@ impl ReserveArgs {
 }
 
 impl ReleaseArgs {
-    /// Releases.
+    /// Releases the reservation.
     pub(crate) fn run(self, context: &mut Context) -> Result<Exit, Failure> {
         let interrupts = Interrupts::catch(context.output.is_json());
         let mut session = Session::open(&self.disk, context)?;
@@ -186,7 +187,8 @@ fn release(session: &Session) -> Change {
             path: PATH,
             verb: Verb::Spc2Release,
         }],
-        // Whoever has it now is not this path's business; GOOD is all that a disk tells.
+        // There is nothing to verify: the disk only returns GOOD, and any new holder is irrelevant
+        // here.
         expectation: Box::new(|_| Ok(())),
         spc2: true,
         remarks: session.disk.remarks.clone(),

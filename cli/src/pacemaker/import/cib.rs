@@ -1,23 +1,24 @@
-//! The XML of a CIB: its sections, references between elements, sets of attributes, scores and times.
+//! The XML of a CIB: its sections, references between elements, sets of attributes, scores and
+//! times.
 
 use roxmltree::{Document, Node, ParsingOptions};
 use std::collections::BTreeMap;
 
-/// What Pacemaker counts as `INFINITY`.
+/// The score that Pacemaker treats as `INFINITY`.
 pub(super) const INFINITY: i64 = 1_000_000;
 
-/// No CIB nests its elements deeper, and the parser needs stack for each level.
+/// Maximum nesting depth. The parser uses stack for each level, and no real CIB is deeper.
 const DEPTH_MAX: usize = 64;
 
-/// No CIB has more elements and texts.
+/// Maximum number of XML elements and text nodes. No real CIB has more.
 const NODES_MAX: u32 = 4_000_000;
 
-/// An element reads at most this many attributes, however often its sets refer to others.
+/// Maximum number of attributes read for one element, including those of referenced sets.
 const PAIRS_MAX: usize = 1024;
 
 pub(super) type Element<'a> = Node<'a, 'a>;
 
-/// Names with their values.
+/// Attribute values by name.
 pub(super) type Pairs<'a> = BTreeMap<&'a str, &'a str>;
 
 pub(super) fn parse(text: &str) -> Result<Document<'_>, String> {
@@ -31,7 +32,7 @@ pub(super) fn parse(text: &str) -> Result<Document<'_>, String> {
     Document::parse_with_options(text.trim_start(), options).map_err(|why| why.to_string())
 }
 
-/// How deep the elements nest, at least as far as the text is well-formed.
+/// Returns the maximum nesting depth, which is accurate as far as the text is well-formed.
 fn depth(text: &str) -> usize {
     let (mut depth, mut deepest, mut rest) = (0_usize, 0, text);
     while let Some((_, tag)) = rest.split_once('<') {
@@ -67,7 +68,7 @@ pub(super) struct Cib<'a> {
     ids: BTreeMap<&'a str, Element<'a>>,
 }
 
-/// What the sets of attributes of an element say.
+/// The merged attribute sets of an element.
 #[derive(Default)]
 pub(super) struct Attributes<'a> {
     pub(super) pairs: Pairs<'a>,
@@ -76,7 +77,7 @@ pub(super) struct Attributes<'a> {
 }
 
 impl<'a> Cib<'a> {
-    /// A whole CIB, its `configuration`, or its `resources` alone.
+    /// Accepts a whole CIB, or only its `configuration` or `resources` element.
     pub(super) fn of(document: &'a Document<'a>) -> Result<Self, String> {
         let root = document.root_element();
         let sections: Vec<Element<'a>> = match name(root) {
@@ -104,7 +105,7 @@ impl<'a> Cib<'a> {
             .find(|one| name(*one) == section)
     }
 
-    /// The elements in a section.
+    /// Returns the elements of a section.
     pub(super) fn all_in(&self, section: &str) -> impl Iterator<Item = Element<'a>> + use<'a> {
         self.section(section).into_iter().flat_map(children)
     }
@@ -113,14 +114,15 @@ impl<'a> Cib<'a> {
         self.ids.get(id).copied()
     }
 
-    /// The element itself, or the one that it refers to.
+    /// Follows the element's `id-ref`, if it has one.
     pub(super) fn resolved(&self, element: Element<'a>) -> Option<Element<'a>> {
         element
             .attribute("id-ref")
             .map_or(Some(element), |id| self.get(id))
     }
 
-    /// The attributes in the sets with this name. A set with a higher score wins, and then an earlier one.
+    /// Merges the attribute sets named `sets`. The higher score wins, and the earlier set wins a
+    /// tie.
     pub(super) fn attributes(&self, of: Option<Element<'a>>, sets: &str) -> Attributes<'a> {
         let mut found = Attributes::default();
         let mut readable = Vec::new();
@@ -161,7 +163,7 @@ impl<'a> Cib<'a> {
         found
     }
 
-    /// The ids that a reference to a resource stands for: its own, or those of a tag.
+    /// Expands a resource reference to the ids in the tag that it names, or else to itself.
     pub(super) fn referred(&self, reference: &'a str) -> Vec<&'a str> {
         match self.get(reference).filter(|one| name(*one) == "tag") {
             Some(tag) => children(tag).map(id).take(PAIRS_MAX).collect(),
@@ -174,7 +176,7 @@ pub(super) fn name<'a>(element: Element<'a>) -> &'a str {
     element.tag_name().name()
 }
 
-/// What messages call an element.
+/// Returns the name that identifies an element in messages.
 pub(super) fn id(element: Element<'_>) -> &str {
     let id = element
         .attribute("id")
@@ -206,7 +208,7 @@ pub(super) fn flag(text: &str) -> Option<bool> {
     }
 }
 
-/// A time in whole seconds, rounded up: `20`, `20s`, `500ms`, `2min` or `PT1M30S`.
+/// Parses a duration such as `20`, `20s`, `500ms`, `2min` or `PT1M30S` into seconds, rounding up.
 pub(super) fn seconds(text: &str) -> Option<i64> {
     let text = text.trim().to_ascii_lowercase();
     let is_iso = text.starts_with("pt");

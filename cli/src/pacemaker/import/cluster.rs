@@ -1,4 +1,4 @@
-//! What a CIB says about the cluster itself: nodes, properties, alerts and fencing.
+//! Translates the cluster-wide parts of a CIB: nodes, properties, alerts and fencing.
 
 use super::cib::{Cib, Element, Pairs, children, flag, id, name, named};
 use super::draft::Draft;
@@ -12,7 +12,7 @@ pub(super) const FENCING: &str = "fencing is never translated: qctl fences with 
 pub(super) const RULE: &str =
     "these attributes depend on a rule, or refer to something that is missing";
 
-/// Properties that Pacemaker writes by itself, or that are translated with the resources.
+/// Properties that Pacemaker writes automatically, or that are translated with the resources.
 const UNLISTED: [&str; 13] = [
     "cluster-infrastructure",
     "cluster-name",
@@ -29,7 +29,7 @@ const UNLISTED: [&str; 13] = [
     "dc-deadtime",
 ];
 
-/// The properties of the cluster.
+/// Returns the cluster properties.
 pub(super) fn properties<'a>(cib: &Cib<'a>) -> Pairs<'a> {
     cib.attributes(cib.section("crm_config"), "cluster_property_set")
         .pairs
@@ -114,7 +114,7 @@ fn node<'a>(cib: &Cib<'a>, draft: &mut Draft, node: Element<'a>) {
     draft.nodes.push((uname.to_owned(), name));
 }
 
-/// An alert has one recipient here, so each recipient gets an alert.
+/// Creates one alert per recipient, because a `qctl` alert has only one.
 fn alert<'a>(cib: &Cib<'a>, draft: &mut Draft, alert: Element<'a>) {
     let Some(program) = alert.attribute("path") else {
         return draft.omit(id(alert), "it has no path");

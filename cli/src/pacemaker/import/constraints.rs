@@ -1,17 +1,17 @@
-//! Colocation and order.
+//! Translates colocation and order constraints.
 //!
-//! A group is what moves together, so resources that must run together are merged into one group first. An order inside a group then
-//! becomes `needs`, and one between groups becomes `after`.
+//! A group moves as a unit, so resources that must run together are first merged into one group. An
+//! order inside a group then becomes `needs`, and an order between groups becomes `after`.
 
 use super::cib::{Cib, Element, INFINITY, children, flag, id, name, named, score};
 use super::draft::Draft;
 use quorum_core::views::RESOURCES_MAX;
 use std::collections::BTreeSet;
 
-/// A constraint with sets stands for at most this many pairs.
+/// Maximum number of pairs that a constraint with sets may expand to.
 const PAIRS_MAX: usize = 4096;
 
-/// A resource that depends on another one.
+/// A resource and the resource that it depends on.
 type Pair<'a> = (&'a str, &'a str);
 
 pub(super) fn translate(cib: &Cib<'_>, draft: &mut Draft) {
@@ -60,7 +60,7 @@ pub(super) fn translate(cib: &Cib<'_>, draft: &mut Draft) {
     }
 }
 
-/// Translates each pair. What depends on a mandatory one that fails is held back.
+/// Translates each pair. If a mandatory pair fails, its dependent resource is held back.
 fn each<'a>(
     cib: &Cib<'a>,
     draft: &mut Draft,
@@ -89,7 +89,7 @@ fn each<'a>(
     }
 }
 
-/// The resources that a constraint restricts.
+/// Returns the resources that a constraint restricts.
 pub(super) fn dependents<'a>(cib: &Cib<'a>, constraint: Element<'a>) -> Vec<&'a str> {
     let own = ["rsc", "then"]
         .into_iter()
@@ -99,7 +99,7 @@ pub(super) fn dependents<'a>(cib: &Cib<'a>, constraint: Element<'a>) -> Vec<&'a 
     all.take(PAIRS_MAX).collect()
 }
 
-/// The resources that an attribute of a constraint names.
+/// Returns the resources named by one attribute of a constraint.
 fn side<'a>(cib: &Cib<'a>, constraint: Element<'a>, name: &str) -> Vec<&'a str> {
     let reference = constraint.attribute(name);
     reference.map(|one| cib.referred(one)).unwrap_or_default()
@@ -114,7 +114,7 @@ fn is_sequential(set: Element<'_>) -> bool {
     set.attribute("sequential").and_then(flag) != Some(false)
 }
 
-/// Adds each of `these` as depending on each of `those`.
+/// Adds a pair for every combination of a dependent and a dependency.
 fn join<'a>(pairs: &mut Vec<Pair<'a>>, these: &[&'a str], those: &[&'a str]) -> Result<(), String> {
     if pairs.len() + these.len() * those.len() > PAIRS_MAX {
         return Err(format!(
@@ -170,7 +170,7 @@ fn colocated<'a>(
     Ok(pairs)
 }
 
-/// Each pair is a resource, and the one that starts before it.
+/// Expands an order constraint into pairs of a resource and one that starts before it.
 fn ordered<'a>(cib: &Cib<'a>, constraint: Element<'a>) -> Result<Vec<Pair<'a>>, String> {
     if constraint.attribute("kind") == Some("Serialize") {
         return Err("serialized actions have no equivalent".to_owned());
@@ -313,7 +313,7 @@ fn order(draft: &mut Draft, pair: Pair<'_>, is_mandatory: bool) -> Result<(), St
     Ok(())
 }
 
-/// Is there a way from one to the other?
+/// Returns whether there is a path from `from` to `to`.
 fn reaches<'a>(from: usize, to: usize, next: impl Fn(usize) -> &'a BTreeSet<usize>) -> bool {
     let (mut open, mut visited) = (vec![from], BTreeSet::new());
     while let Some(one) = open.pop() {

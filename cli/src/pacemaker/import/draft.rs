@@ -1,4 +1,4 @@
-//! The groups of an import while it is under way, and the file that they become.
+//! The intermediate state of an import, and its conversion to a configuration file.
 
 use super::Imported;
 use quorum::service::admin::possible_name;
@@ -9,27 +9,27 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
-/// A reason repeats at most this many characters of the CIB.
+/// Maximum length of an omission's id or reason, in characters. Both may quote the CIB.
 const TEXT_MAX: usize = 400;
 
-/// Something of the CIB that the file does not have.
+/// A part of the CIB that was not translated.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(super) struct Omission {
     pub(super) id: String,
     pub(super) reason: String,
 }
 
-/// A primitive as a resource.
+/// A primitive translated to a resource.
 #[derive(Default)]
 pub(super) struct Member {
     pub(super) id: String,
     pub(super) name: String,
-    /// Its settings and parameters, by their keys below the resource.
+    /// Settings and parameters, with keys relative to the resource.
     pub(super) values: BTreeMap<String, Value>,
-    /// The members that are online before it.
+    /// The members that must be online first.
     pub(super) needs: BTreeSet<usize>,
     pub(super) stickiness: i64,
-    /// The index of its group.
+    /// The index of the member's group.
     pub(super) group: usize,
     pub(super) is_stopped: bool,
 }
@@ -37,25 +37,25 @@ pub(super) struct Member {
 #[derive(Default)]
 pub(super) struct Group {
     pub(super) name: String,
-    /// Empty when it has been merged into another group.
+    /// The indexes of the members. Empty if the group was merged into another.
     pub(super) members: Vec<usize>,
-    /// The groups that start before it.
+    /// The groups that must start first.
     pub(super) after: BTreeSet<usize>,
     pub(super) apart: BTreeSet<usize>,
-    /// Its other settings.
+    /// The group's other settings.
     pub(super) values: BTreeMap<&'static str, Value>,
-    /// Something that it depends on is not translated.
+    /// Whether the group depends on something that was not translated.
     pub(super) is_incomplete: bool,
 }
 
 #[derive(Default)]
 pub(super) struct Draft {
     pub(super) file: Configuration,
-    /// The names of the nodes in the CIB, with their names here.
+    /// Each node's name in the CIB and in `qctl`.
     pub(super) nodes: Vec<(String, String)>,
     pub(super) members: Vec<Member>,
     pub(super) groups: Vec<Group>,
-    /// The members that each translated primitive or group stands for, in their order.
+    /// The members of each translated primitive or group, in order.
     pub(super) ids: BTreeMap<String, Vec<usize>>,
     names: BTreeSet<(&'static str, String)>,
     omissions: Vec<Omission>,
@@ -64,7 +64,7 @@ pub(super) struct Draft {
 impl Draft {
     /// Lists something as not translated.
     pub(super) fn omit(&mut self, id: &str, reason: impl AsRef<str>) {
-        // It goes into a comment of the file, and onto a terminal.
+        // Sanitize the text, because it appears in a comment in the file and on a terminal.
         let line = |text: &str| -> String {
             let plain = |c: char| if c.is_control() { ' ' } else { c };
             text.chars().take(TEXT_MAX).map(plain).collect()
@@ -78,7 +78,7 @@ impl Draft {
         }
     }
 
-    /// A name like this id that no other object of its kind has.
+    /// Derives a name from `id` that is unique among objects of this kind.
     pub(super) fn name(&mut self, kind: &'static str, id: &str) -> String {
         let mut name = possible_name(id);
         if check_name(&name).is_err() {
@@ -92,19 +92,19 @@ impl Draft {
         name
     }
 
-    /// The group of a primitive or group of the CIB.
+    /// Returns the index of the group that contains a CIB primitive or group.
     pub(super) fn group_of(&self, id: &str) -> Option<usize> {
         Some(self.members[*self.ids.get(id)?.first()?].group)
     }
 
-    /// Keeps the group of this resource from starting until somebody has reviewed it.
+    /// Keeps this resource's group from starting until an operator has reviewed it.
     pub(super) fn hold_back(&mut self, id: &str) {
         if let Some(group) = self.group_of(id) {
             self.groups[group].is_incomplete = true;
         }
     }
 
-    /// Sets a key of the file, or lists it. False if that failed.
+    /// Sets a key in the file. On failure, records an omission and returns `false`.
     pub(super) fn set(&mut self, id: &str, key: &str, value: Value) -> bool {
         let set = self.file.set(key, value);
         if let Err(why) = &set {
@@ -150,7 +150,7 @@ impl Draft {
         }
     }
 
-    /// Puts a group into the file. False if it is incomplete.
+    /// Adds a group to the file. Returns `false` if the group is incomplete.
     fn write(&mut self, group: &Group, members: &[Member]) -> bool {
         let above = format!("groups/{}", group.name);
         let mut is_complete = !group.is_incomplete;

@@ -1,7 +1,7 @@
 //! Location constraints and stickiness as `prefer`, `only` and `failback`.
 //!
-//! The scores of a group's members add up for each node, as in Pacemaker. A group fails back if the lead of its best node exceeds its
-//! stickiness.
+//! The scores of a group's members add up for each node, as in Pacemaker. A group fails back if the
+//! lead of its best node exceeds its stickiness.
 
 use super::cib::{Cib, Element, INFINITY, children, flag, id, name, named, score};
 use super::cluster::properties;
@@ -57,7 +57,7 @@ pub(super) fn translate(cib: &Cib<'_>, draft: &mut Draft) {
     }
 }
 
-/// A ban wins over everything else.
+/// Adds two scores. A ban (`-INFINITY`) overrides everything else.
 fn add(one: i64, other: i64) -> i64 {
     match (one.min(other), one.max(other)) {
         (least, _) if least == -INFINITY => -INFINITY,
@@ -66,7 +66,7 @@ fn add(one: i64, other: i64) -> i64 {
     }
 }
 
-/// May it keep a resource from a node?
+/// Returns whether the constraint can ban a resource from a node.
 fn is_mandatory(location: Element<'_>) -> bool {
     let mut all = location.descendants();
     all.any(|one| one.attribute("score").and_then(score) == Some(-INFINITY))
@@ -109,7 +109,8 @@ fn scores(draft: &Draft, location: Element<'_>) -> Result<Scores, String> {
     Ok(scores)
 }
 
-/// Does a rule about the names of nodes hold for this one? None for any other rule.
+/// Evaluates a rule for the node `uname`. Returns `None` unless it is a supported rule about node
+/// names.
 fn holds(rule: Element<'_>, uname: &str) -> Option<bool> {
     if name(rule) == "rule" {
         let parts: Option<Vec<bool>> = children(rule).map(|part| holds(part, uname)).collect();

@@ -1,15 +1,15 @@
-//! `qctl pacemaker import`: a CIB as a configuration file.
+//! `qctl pacemaker import`: translates a CIB into a configuration file.
 //!
-//! | file | what it is |
+//! | file | purpose |
 //! |---|---|
-//! | [`cib`] | the XML: elements by their ids, sets of attributes, scores and times |
+//! | [`cib`] | the XML: elements by id, attribute sets, scores and times |
 //! | [`cluster`] | nodes, properties, alerts and fencing |
-//! | [`resources`], [`primitive`] | groups and their members; one member with its type and settings |
+//! | [`resources`], [`primitive`] | groups and their members; a member's type and settings |
 //! | [`constraints`], [`locations`] | colocation and order; where a group may run |
-//! | [`draft`] | the groups so far, and the file that they become |
+//! | [`draft`] | the intermediate state, and the resulting file |
 //!
 //! Invariants:
-//! * whatever in the configuration has an effect is either translated or listed with a reason;
+//! * every setting that has an effect is either translated or listed with a reason;
 //! * a group that has lost a member, a fence or a mandatory constraint is imported stopped;
 //! * no `fence` is ever written.
 
@@ -31,7 +31,7 @@ use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-/// Most of a large CIB is its status section.
+/// Maximum input size. Most of a large CIB is its status section.
 const CIB_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// `qctl pacemaker import`.
@@ -97,7 +97,7 @@ struct Imported {
     file: String,
     groups: usize,
     resources: usize,
-    /// The groups that are stopped because something of them is not translated.
+    /// The groups that are stopped because they were only partly translated.
     stopped: Vec<String>,
     not_translated: Vec<Omission>,
 }

@@ -1,4 +1,5 @@
-//! One primitive as a resource: its type, its parameters, and the settings that its operations and meta attributes amount to.
+//! Translates a primitive into a resource: its type, its parameters, and the settings derived from
+//! its operations and meta attributes.
 
 use super::cib::{Cib, Element, INFINITY, Pairs, flag, id, named, score, seconds};
 use super::cluster::{FENCING, RULE};
@@ -8,13 +9,13 @@ use quorum_core::database::Value;
 use quorum_core::views::RESOURCES_MAX;
 use std::collections::BTreeMap;
 
-/// No time of a resource is longer.
+/// One day in seconds, the upper limit of every resource time setting.
 const DAY_S: i64 = 86_400;
 
-/// As many restarts as a resource can have.
+/// The upper limit of a resource's `restarts_max`.
 const RESTARTS_MAX: i64 = 1000;
 
-/// File systems that one node mounts at a time, and those that a server guards.
+/// File systems that one node mounts at a time. Those in `REMOTE` are protected by their server.
 const LOCAL: [&str; 6] = ["ext2", "ext3", "ext4", "xfs", "btrfs", "ntfs"];
 const REMOTE: [&str; 8] = [
     "nfs",
@@ -39,7 +40,7 @@ const STORAGE: [&str; 6] = [
 
 type Parameters = BTreeMap<String, String>;
 
-/// What a primitive inherits.
+/// The defaults that a primitive inherits.
 #[derive(Clone)]
 pub(super) struct Defaults<'a> {
     pub(super) meta: Pairs<'a>,
@@ -48,7 +49,7 @@ pub(super) struct Defaults<'a> {
     pub(super) all_unmanaged: bool,
 }
 
-/// The resource, and whether it can run as it is.
+/// Returns the translated resource, and whether it can run without review.
 pub(super) fn translate<'a>(
     cib: &Cib<'a>,
     draft: &mut Draft,
@@ -86,7 +87,7 @@ pub(super) fn translate<'a>(
             one.omit("utilization has no equivalent");
         }
     }
-    // Old versions kept this among the parameters.
+    // Old versions kept the target role among the parameters.
     if let Some(role) = parameters
         .remove("target-role")
         .or(parameters.remove("target_role"))
@@ -124,7 +125,7 @@ pub(super) fn translate<'a>(
 struct Translation {
     member: Member,
     parameters: Parameters,
-    /// Reasons for the list of what is not translated.
+    /// The reason for each part that was not translated.
     omitted: Vec<String>,
     is_complete: bool,
 }
@@ -168,7 +169,8 @@ impl Translation {
         }
     }
 
-    /// Addresses and file systems become built-in types where those can do the same.
+    /// Returns the type for an `ocf:heartbeat` agent. Addresses and file systems use a built-in
+    /// type if it is equivalent.
     fn heartbeat(&mut self, agent: &str) -> String {
         let (kind, made, used): (_, _, &[&str]) = match agent {
             "IPaddr" | "IPaddr2" => ("address", self.address(), &["ip", "cidr_netmask", "nic"]),
@@ -193,7 +195,8 @@ impl Translation {
         format!("ocf:heartbeat:{agent}")
     }
 
-    /// Takes the parameters of a built-in type, and lists those of the agent that it has not used.
+    /// Switches to a built-in type's parameters, and lists the agent's unused parameters as
+    /// omitted.
     fn built_in(&mut self, kind: &str, made: Parameters, used: &[&str]) -> String {
         let of_agent = std::mem::replace(&mut self.parameters, made);
         for name in of_agent
@@ -205,7 +208,8 @@ impl Translation {
         kind.to_owned()
     }
 
-    /// Without a netmask, or with options of its own, the agent stays.
+    /// Returns the parameters for the `address` type, or `None` to keep the agent if there is no
+    /// netmask or there are extra options.
     fn address(&self) -> Option<Parameters> {
         let known = ["ip", "cidr_netmask", "nic"];
         if !self
@@ -249,7 +253,7 @@ impl Translation {
                     self.hold_back(format!("{name}={value} is state here: qctl group hold"));
                 }
                 ("resource-stickiness", Some(score), _) => self.member.stickiness = score,
-                // Pacemaker restarts for ever then.
+                // With these values, Pacemaker restarts the resource indefinitely.
                 ("migration-threshold", Some(0 | INFINITY), _) => {
                     self.set("restarts_max", RESTARTS_MAX);
                 }
@@ -352,7 +356,7 @@ impl Translation {
     }
 }
 
-/// Does this name stand for a disk that takes reservations itself, or for a partition of one?
+/// Returns whether `device` names a disk that takes reservations itself, or a partition of one.
 fn is_whole_disk(device: &str) -> bool {
     let name = device.strip_prefix("/dev/disk/by-id/");
     let kinds = ["wwn-", "scsi-", "nvme-", "dm-uuid-mpath-"];

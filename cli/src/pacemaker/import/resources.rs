@@ -29,14 +29,14 @@ pub(super) fn translate(cib: &Cib<'_>, draft: &mut Draft) {
     }
 }
 
-/// Is it a fence device?
+/// Returns whether `resource` is a fence device.
 pub(super) fn is_fence(cib: &Cib<'_>, resource: Element<'_>) -> bool {
     let template = resource.attribute("template").and_then(|id| cib.get(id));
     let class = template.and_then(|template| template.attribute("class"));
     resource.attribute("class").or(class) == Some("stonith")
 }
 
-/// What every resource inherits.
+/// Returns the defaults that every resource inherits.
 fn defaults<'a>(cib: &Cib<'a>) -> Defaults<'a> {
     let properties = properties(cib);
     let mut meta = cib

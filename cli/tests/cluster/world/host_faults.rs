@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 impl World {
-    /// From now on the wall clock of this host is so far ahead of the real one.
+    /// Shifts the host's wall clock ahead by `seconds`.
     pub(crate) fn shift_clock(&self, host: &str, seconds: i64) {
         let mut compiler = Command::new("cc")
             .args(["-shared", "-fPIC", "-x", "c", "-", "-o"])
@@ -21,7 +21,8 @@ impl World {
         assert!(compiler.wait().unwrap().success());
     }
 
-    /// The service of this host, on a full file system for its state. Whatever stood there is there. None where nothing can be mounted.
+    /// Starts the host's service with its existing state on a full file system. Returns `None` if
+    /// mounting is not possible here.
     pub(crate) fn serve_on_a_full_disk(&self, host: &str) -> Option<FullDisk> {
         const FILL: &str = "cp -r \"$1\" \"$1.kept\" && mount -t tmpfs -o size=512k tmpfs \"$1\" && cp -r \"$1.kept/.\" \"$1\" &&
             { cat /dev/zero > \"$1/filler\" 2> /dev/null; shift; exec \"$@\"; }";
@@ -58,7 +59,7 @@ impl World {
     }
 }
 
-/// The wall clock of a host, in the place of the C library's.
+/// C source that replaces libc's `clock_gettime` to shift the wall clock.
 const CLOCK: &str = "
 #define _GNU_SOURCE
 #include <sys/syscall.h>
@@ -71,14 +72,14 @@ int clock_gettime(clockid_t clock, struct timespec *at) {
 }
 ";
 
-/// A service whose state is on a file system that was full when it began.
+/// A service that was started with its state on a full file system.
 pub(crate) struct FullDisk {
     service: Child,
     state: PathBuf,
 }
 
 impl FullDisk {
-    /// The file of this name, as the service sees it.
+    /// Returns the path of a state file in the service's mount namespace.
     fn file(&self, name: &str) -> PathBuf {
         let state = self.state.strip_prefix("/").unwrap();
         let root = PathBuf::from(format!("/proc/{}/root", self.service.id()));
@@ -89,7 +90,7 @@ impl FullDisk {
         std::fs::remove_file(self.file("filler")).unwrap();
     }
 
-    /// Does this text stand in this file?
+    /// Returns whether the state file `name` contains `text`.
     pub(crate) fn has(&self, name: &str, text: &str) -> bool {
         let bytes = std::fs::read(self.file(name)).unwrap();
         String::from_utf8_lossy(&bytes).contains(text)

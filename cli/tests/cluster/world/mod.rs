@@ -1,4 +1,4 @@
-//! A quorum disk, the hosts around it, and the commands that a test runs on them.
+//! The test fixture: a quorum disk, the hosts that share it, and helpers to run commands on them.
 
 mod host_faults;
 mod output;
@@ -25,7 +25,7 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, Instant};
 use test_support::{NO_PROGRESS, SAFETY_VIOLATION};
 
-/// Nothing that these tests wait for takes a tenth of it on an idle host.
+/// Timeout for every wait. On an idle host, none takes a tenth of this.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Every host that a test may have.
@@ -36,14 +36,15 @@ pub(crate) struct World {
     target: Option<Target>,
     pub(crate) disk: String,
     number: u8,
-    /// Each host has a network namespace of its name, and addresses in these networks.
+    /// The prefixes of the hosts' networks. If there are any, each host has a network namespace
+    /// named after it.
     networks: &'static [&'static str],
     /// The groups that record where they run.
     workloads: Mutex<Vec<String>>,
 }
 
 impl World {
-    /// A disk, and hosts without a cluster.
+    /// Creates a disk and hosts, but no cluster.
     pub(crate) fn new() -> Self {
         Self::listening("127.0.0.1:0")
     }
@@ -62,8 +63,9 @@ impl World {
         }
     }
 
-    /// The same, in a network namespace: the hosts meet in 10.9.0.0/24 (lan) and 10.7.0.0/24 (heart), and the disk is in a third
-    /// network (san). The other end of each cable is here, and called `a-lan`.
+    /// Creates a cluster inside a network namespace. The hosts share 10.9.0.0/24 (lan) and
+    /// 10.7.0.0/24 (heart), and the disk is on a third network (san). The peer of each host's link
+    /// stays in this namespace, with a name such as `a-lan`.
     pub(crate) fn with_networks(hosts: &[&str]) -> Self {
         shell("mount -t tmpfs tmpfs /run; ip link set lo up");
         for (network, prefix) in [("lan", "10.9.0"), ("heart", "10.7.0"), ("san", "10.8.0")] {
@@ -86,7 +88,7 @@ impl World {
         world
     }
 
-    /// A cluster of these hosts, the first one its maker.
+    /// Creates a cluster on the first host and joins the others.
     pub(crate) fn cluster(hosts: &[&str]) -> Self {
         let world = Self::new();
         world.begin(hosts);
@@ -107,20 +109,20 @@ impl World {
         self.folder.file(name)
     }
 
-    /// A loopback address that no other host of these tests has.
+    /// Returns a loopback address that no other test host uses.
     pub(crate) fn address(&self, host: &str) -> String {
         let [.., high, low] = std::process::id().to_be_bytes();
         let place = HOSTS.iter().position(|one| *one == host).unwrap();
         let worlds = 254 / HOSTS.len();
         let number = usize::from(self.number);
         let last = 1 + number % worlds * HOSTS.len() + place;
-        // When the last byte is used up, the addresses go on far from those of neighbouring processes.
+        // When the last byte is exhausted, continue in a range far from those of neighbouring PIDs.
         let high = (usize::from(high) + number / worlds * 64) % 255;
         format!("127.{high}.{low}.{last}:47000")
     }
 
     fn qctl(&self, host: &str, args: &[&str]) -> Command {
-        // One that was upgraded has a program of its own.
+        // An upgraded host has its own binary.
         let upgraded = self.programs(host).join("qctl");
         let program = if upgraded.exists() {
             upgraded
@@ -155,33 +157,34 @@ impl World {
         command
     }
 
-    /// The library that gives this host a wall clock of its own, if it has one.
+    /// Returns the path of the preload library that shifts the host's clock. The file may not
+    /// exist.
     fn clock(&self, host: &str) -> PathBuf {
         self.file(&format!("{host}-clock.so"))
     }
 
-    /// The service of this host, until this is dropped.
+    /// Runs the host's service until the returned handle is dropped.
     pub(crate) fn serve(&self, host: &str) -> Watch {
         self.watch(host, &["serve"])
     }
 
-    /// The quorum disk does not answer from now on. The address is what brings it back.
+    /// Stops the quorum disk's target. Returns the address needed to restart it.
     pub(crate) fn silence_disk(&mut self) -> String {
         let target = self.target.take().unwrap();
         target.address().to_owned()
     }
 
-    /// It answers again.
+    /// Restarts the quorum disk's target at `address`.
     pub(crate) fn bring_disk_back(&mut self, address: &str) {
         self.target = Some(Target::serve(&self.file("disk"), address));
     }
 
-    /// Another disk that every host sees.
+    /// Serves another disk that every host can reach.
     pub(crate) fn another_disk(&self, name: &str) -> Target {
         Target::serve(&self.file(name), "127.0.0.1:0")
     }
 
-    /// Waits until the journal of this host has an event with these words, and gives its text.
+    /// Waits for an event containing `words` in the host's journal, and returns its text.
     pub(crate) fn hears(&self, host: &str, words: &str) -> String {
         let mut events = self.watch(host, &["events", "--follow"]);
         loop {
@@ -203,7 +206,8 @@ impl World {
         });
     }
 
-    /// `qctl --json ARGS` on this host, to its end. What it prints is held to its schema.
+    /// Runs `qctl --json ARGS` on `host` to completion, and validates the output against its
+    /// schema.
     pub(crate) fn run(&self, host: &str, args: &[&str]) -> Said {
         said(&self.qctl(host, args).output().unwrap())
     }
@@ -218,7 +222,7 @@ impl World {
         self.run(host, &[&args[..], &addresses].concat())
     }
 
-    /// What says where a host listens.
+    /// Returns the `--address` options for `host`.
     fn addresses(&self, host: &str) -> Vec<String> {
         let place = HOSTS.iter().position(|one| *one == host).unwrap() + 1;
         let networks = self.networks.iter();
@@ -237,7 +241,7 @@ impl World {
         invited["token"].as_str().unwrap().to_owned()
     }
 
-    /// This host joins under this name.
+    /// Joins `host` to the cluster as `name`.
     pub(crate) fn join(&self, host: &str, name: &str, token: &str) -> Said {
         self.join_by(host, name, token, &self.addresses(host))
     }
@@ -262,12 +266,12 @@ impl World {
     pub(crate) fn run_with_token(&self, host: &str, args: &[&str], token: &str) -> Said {
         let mut join = self.qctl(host, args);
         let mut join = join.stdin(Stdio::piped()).spawn().unwrap();
-        // Whoever refuses its arguments may not have read it.
+        // A command that rejects its arguments may exit without reading the token.
         let _ended = writeln!(join.stdin.take().unwrap(), "{token}");
         said(&join.wait_with_output().unwrap())
     }
 
-    /// A group that writes into a file who runs it, over and over.
+    /// Creates a group that keeps appending its node and PID to a file.
     pub(crate) fn create_witness(&self, host: &str, group: &str) -> Said {
         self.workloads.lock().unwrap().push(group.to_owned());
         let script = format!(
@@ -277,7 +281,7 @@ impl World {
         self.run(host, &["group", "create", group, "--", "sh", "-c", &script])
     }
 
-    /// Who has run the group, one behind the other, each as its node and its process.
+    /// Returns the successive instances of the group, each as its node and PID.
     pub(crate) fn instances(&self, group: &str) -> Vec<String> {
         let text = std::fs::read_to_string(self.file(group)).unwrap_or_default();
         let whole = text.rfind('\n').map_or("", |end| &text[..end]);
@@ -286,7 +290,8 @@ impl World {
         instances
     }
 
-    /// A test may have waited in vain because a group ran twice. CI must not repeat that test.
+    /// Reports a safety violation if a group ran twice at once. That may be why a test timed out,
+    /// and CI must not retry it then.
     fn report_overlaps(&self) {
         for group in self.workloads.lock().unwrap().iter() {
             let instances = self.instances(group);
@@ -298,19 +303,19 @@ impl World {
         }
     }
 
-    /// The folder of programs that this host has for itself.
+    /// Returns the directory of the host's own programs.
     fn programs(&self, host: &str) -> PathBuf {
         self.file(host).join("bin")
     }
 
-    /// A program that runs for ever, on this host only.
+    /// Installs a shell as the program `name`, on this host only.
     pub(crate) fn program(&self, host: &str, name: &str) {
         let folder = self.programs(host);
         std::fs::create_dir_all(&folder).unwrap();
         std::os::unix::fs::symlink("/bin/sh", folder.join(name)).unwrap();
     }
 
-    /// Puts another file of `qctl` in place, and starts the service from it.
+    /// Installs a new copy of `qctl` and restarts the service from it.
     pub(crate) fn upgrade(&self, host: &str) -> Watch {
         let folder = self.programs(host);
         std::fs::create_dir_all(&folder).unwrap();
@@ -328,7 +333,7 @@ impl World {
         service
     }
 
-    /// A `qctl` that prints one document after the other.
+    /// Starts a `qctl` command that streams documents.
     pub(crate) fn watch(&self, host: &str, args: &[&str]) -> Watch {
         let mut process = self.qctl(host, args).spawn().unwrap();
         let stdout = process.stdout.take().unwrap();
@@ -340,7 +345,7 @@ impl World {
         Watch { process, lines }
     }
 
-    /// Waits until the group writes more, and tells who writes.
+    /// Waits until the group writes again, and returns the instance that is writing.
     pub(crate) fn runs_on(&self, group: &str) -> String {
         let length = || std::fs::metadata(self.file(group)).map_or(0, |file| file.len());
         let before = length();
@@ -351,14 +356,14 @@ impl World {
     }
 }
 
-/// A `qctl` that goes on, until this is dropped.
+/// A running `qctl` process, killed on drop.
 pub(crate) struct Watch {
     process: Child,
     lines: Receiver<String>,
 }
 
 impl Watch {
-    /// Waits for the next document, and holds it to its schema.
+    /// Waits for the next document and validates it against its schema.
     pub(crate) fn next(&mut self) -> Value {
         let line = self.lines.recv_timeout(PATIENCE).expect(NO_PROGRESS);
         let document = serde_json::from_str(&line).unwrap();
@@ -374,7 +379,7 @@ impl Drop for Watch {
     }
 }
 
-/// Looks until there is something to see.
+/// Calls `poll` until it returns a value, and panics on timeout.
 pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {

@@ -5,7 +5,7 @@ use serde_json::Value;
 use std::process::Output;
 use test_support::NO_PROGRESS;
 
-/// What `qctl --json` has said.
+/// The result of running `qctl --json`.
 #[derive(Debug)]
 pub(crate) struct Said {
     pub(crate) code: i32,
@@ -13,7 +13,7 @@ pub(crate) struct Said {
 }
 
 impl Said {
-    /// The document of a command that has done what it was to do.
+    /// Asserts that the command succeeded, and returns its document.
     #[track_caller]
     pub(crate) fn done(self) -> Value {
         // A busy machine can delay a command, but it cannot explain a refusal.
@@ -28,14 +28,15 @@ impl Said {
         self.document
     }
 
-    /// The group was created with a command that exits at once. `group create` sees that failure
-    /// only if it is reported within 300 ms of the start, so the caller has to wait for it.
+    /// Asserts that a group was created whose command exits at once. `group create` sees that
+    /// failure only if it is reported within 300 ms of the start, so the caller has to wait for it.
     #[track_caller]
     pub(crate) fn created_a_failing_group(&self) {
         assert!([0, 36].contains(&self.code), "{:#}", self.document);
     }
 
-    /// Refused with this code, a message with these words, and a next step.
+    /// Asserts that the command was refused with `code` and a message containing `words`, and
+    /// changed nothing.
     #[track_caller]
     pub(crate) fn refused(&self, code: i32, words: &str) {
         let error = &self.document["error"];

@@ -9,7 +9,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 impl World {
-    /// The program that keeps this group.
+    /// Returns the executable of the group's keeper.
     pub(crate) fn keeper_of(&self, group: &str) -> PathBuf {
         let instance = self.runs_on(group);
         let process = instance.split(' ').nth(1).unwrap().parse().unwrap();
@@ -17,7 +17,7 @@ impl World {
         std::fs::read_link(format!("/proc/{keeper}/exe")).unwrap()
     }
 
-    /// The service of this host.
+    /// Returns the PID of the host's service, if it is running.
     pub(crate) fn service(&self, host: &str) -> Option<Pid> {
         listener(&self.file(host).join("run/qctl.sock"))
     }
@@ -25,7 +25,7 @@ impl World {
     /// Kills these processes, which this world has started, and waits until they are gone.
     fn kill(processes: &[Pid]) {
         for process in processes {
-            // It may have ended with the one before.
+            // The process may have exited together with the previous one.
             let _gone = kill(*process, Signal::SIGKILL);
         }
         for process in processes {
@@ -35,7 +35,7 @@ impl World {
         }
     }
 
-    /// Kills the service alone.
+    /// Kills only the service.
     pub(crate) fn kill_service(&self, host: &str) {
         Self::kill(&[self.service(host).unwrap()]);
     }
@@ -51,7 +51,7 @@ impl World {
         Self::kill(&processes);
     }
 
-    /// The monitors that keep one resource each.
+    /// Returns the dedicated monitors, which run one resource each.
     fn own_monitors(&self, host: &str) -> Vec<Pid> {
         let own = self.monitors(host);
         let own = own.iter().filter(|one| !one.ends_with("monitor.sock"));
@@ -60,7 +60,7 @@ impl World {
         own
     }
 
-    /// Kills them.
+    /// Kills the host's dedicated monitors.
     pub(crate) fn kill_own_monitors(&self, host: &str) {
         Self::kill(&self.own_monitors(host));
     }
@@ -73,7 +73,7 @@ impl World {
         Self::kill(&monitors);
     }
 
-    /// They stand still from now on, as a process does that hangs.
+    /// Suspends the host's dedicated monitors to simulate a hang.
     pub(crate) fn hang_own_monitors(&self, host: &str) {
         for monitor in self.own_monitors(host) {
             kill(monitor, Signal::SIGSTOP).unwrap();
@@ -95,7 +95,7 @@ impl World {
         }
     }
 
-    /// The sockets of the monitors of this host.
+    /// Returns the sockets of the host's monitors.
     fn monitors(&self, host: &str) -> Vec<PathBuf> {
         let entries = std::fs::read_dir(self.file(host).join("run"));
         let paths = entries.into_iter().flatten().flatten();
@@ -122,7 +122,8 @@ impl Drop for World {
                 let ours = Cgroup::at(root.directory().join("qctl").join(name.trim_matches('-')));
                 if ours.directory().exists() {
                     until("the control groups to be empty", || {
-                        // What was started between the look at the processes and their end is still there.
+                        // Processes that were spawned between listing and killing are still
+                        // running.
                         let _ended = std::fs::write(ours.directory().join("cgroup.kill"), "1");
                         ours.remove().ok()
                     });
@@ -132,28 +133,27 @@ impl Drop for World {
     }
 }
 
-/// The process that listens at this socket.
+/// Returns the process that listens on `socket`.
 fn listener(socket: &Path) -> Option<Pid> {
     let stream = UnixStream::connect(socket).ok()?;
     let peer = getsockopt(&stream, PeerCredentials).ok()?;
     Some(Pid::from_raw(peer.pid()))
 }
 
-/// The state and the parent of a process.
 fn standing(process: Pid) -> Option<(char, i32)> {
     let text = std::fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
     let mut words = text.rsplit_once(')')?.1.split_whitespace();
     Some((words.next()?.chars().next()?, words.next()?.parse().ok()?))
 }
 
-/// A killed process is a zombie as soon as its first thread has ended, but it holds its locks and ports until the last one has.
+/// Returns whether all threads have exited. A killed process is a zombie once its first thread
+/// exits, but holds its locks and ports until the last one does.
 fn is_gone(process: Pid) -> bool {
     let threads = std::fs::read_dir(format!("/proc/{process}/task"));
     let has_ended = standing(process).is_none_or(|(state, _)| matches!(state, 'Z' | 'X'));
     has_ended && threads.map_or(0, Iterator::count) <= 1
 }
 
-/// All descendants of a process.
 fn below(process: Pid) -> Vec<Pid> {
     let entries = std::fs::read_dir("/proc").unwrap().map_while(Result::ok);
     let numbers = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());

@@ -33,7 +33,7 @@ impl Target {
         }
     }
 
-    /// The address at which it is served.
+    /// Returns the target's listen address.
     pub(crate) fn address(&self) -> &str {
         let rest = self.disk.strip_prefix("iscsi://").unwrap();
         rest.split('/').next().unwrap()

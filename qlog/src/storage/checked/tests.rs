@@ -1,4 +1,5 @@
-//! Every read of every pass over a whole log fails in turn, in ways that say nothing about it.
+//! Fails each read of each pass over an intact log in turn, with errors that do not indicate
+//! damage.
 
 use crate::inspect::inspect;
 use crate::storage::MemoryStorage;
@@ -12,7 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 const REGION: usize = 1 << 20;
 
-/// Gets the number and length of a read, and may fail it.
+/// Receives the index and length of a read, and may return an error for it.
 type Fault = Box<dyn Fn(usize, usize) -> Option<io::Error> + Send + Sync>;
 
 struct Faulty(Arc<MemoryStorage>, AtomicUsize, Fault);
@@ -61,7 +62,8 @@ fn unfenced() -> Claim {
     Claim::new(Owner::default(), Fencing::Unfenced)
 }
 
-/// Two epochs, a checkpoint up to record 1, an object, and records 2 to 6, which nothing seals.
+/// Builds a log with two epochs, a checkpoint at record 1, an object, and records 2 to 6 without a
+/// seal.
 fn whole_log() -> Arc<MemoryStorage> {
     let storage = Arc::new(MemoryStorage::new(REGION, 4096));
     create(&storage, format(), Cluster::default(), &mut |_| {}).unwrap();
@@ -79,8 +81,8 @@ fn whole_log() -> Arc<MemoryStorage> {
     storage
 }
 
-/// Runs the pass with all reads failing from the first on, then from the second on, and so on,
-/// until it needs no more. Each attempt before that must be inconclusive.
+/// Runs `pass` with reads failing from the first on, then from the second on, and so on until it
+/// completes. Every earlier attempt must be inconclusive.
 fn fail_each_read(pass: impl Fn(Arc<Faulty>) -> Result<(), OpenError>) {
     let log = whole_log();
     let errors: [fn() -> io::Error; 3] = [

@@ -1,4 +1,4 @@
-//! Torn or corrupt: what tells that a log does not end where its frames do.
+//! Torn or corrupt: the evidence that a log continued past its last valid frame.
 
 use crate::sim::history::{History, SCALED, Verdict, told};
 use crate::sim::world::claim_of;
@@ -32,7 +32,8 @@ pub(super) fn a_damaged_last_frame_of_a_segment_that_another_goes_on_from_is_no_
     history.refuses()
 }
 
-/// The owner before was set back, as in the history of the chain, and writes its last record again after the claim.
+/// The previous owner is rolled back, as in the scenario for `Guard::Chain`, and rewrites its last
+/// record after the next claim.
 pub(super) fn a_sealed_segment_whose_last_frame_is_not_the_one_that_was_claimed_is_refused(
     guards: Guards,
 ) -> Verdict {
@@ -85,7 +86,8 @@ pub(super) fn a_log_whose_newest_superblock_is_lost_is_refused(guards: Guards) -
     history.refuses()
 }
 
-/// A zone of the disk fails: from an acknowledged frame on nothing can be read, so nothing there proves anything.
+/// A zone of the disk fails. Everything from an acknowledged frame on is unreadable, so no later
+/// frame can prove the loss.
 pub(super) fn blocks_that_cannot_be_read_far_behind_the_end_are_damage(guards: Guards) -> Verdict {
     let format = Format {
         block_bytes: 4096,
@@ -113,7 +115,7 @@ pub(super) fn a_flipped_bit_of_the_last_frame_is_no_torn_write(guards: Guards) -
     let log = history.owner(1)?;
     history.append(&log, &[7; 100]).map_err(|e| told(&e))?;
     let last = history.last_write();
-    history.disk.flip(last.start + 228, 3); // Behind the segment's head and the frame's.
+    history.disk.flip(last.start + 228, 3); // Past the segment head and the frame header.
 
     history.serves()
 }

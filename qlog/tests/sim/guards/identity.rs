@@ -1,4 +1,5 @@
-//! What a frame, a head or a superblock is part of every sum: its place, its lap, its log, and what was before it.
+//! Every checksum covers the identity of its frame, head or superblock: the offset, lap, log and
+//! predecessor.
 
 use crate::sim::history::{History, SCALED, Verdict, told};
 use crate::sim::oracle::{Found, Tolerance};
@@ -6,8 +7,8 @@ use crate::sim::tape::Tape;
 use crate::sim::world::claim_of;
 use qlog::{Format, Guards, WriteError};
 
-/// The last bytes of a disk are those of its last partition, the second copies of the superblocks among them; whoever
-/// names the disk in place of the partition must not find a log there, which would be an empty one.
+/// A disk ends with its last partition, including that partition's second superblock copies.
+/// Opening the whole disk by mistake must not find a log, which would appear empty.
 pub(super) fn a_partition_is_not_taken_for_the_whole_disk(guards: Guards) -> Verdict {
     let mut history = History::new(guards);
     let log = history.owner(1)?;
@@ -38,7 +39,7 @@ pub(super) fn a_second_lap_of_the_ring_is_told_from_the_first(guards: Guards) ->
     Ok(())
 }
 
-/// The region was made anew while an owner of the old log had a write under way.
+/// The log is recreated while an owner of the old log has a write in flight.
 pub(super) fn a_late_segment_of_the_log_that_was_here_before_is_void(guards: Guards) -> Verdict {
     let before = History::new(guards);
     let mut after = before.fork();
@@ -67,12 +68,14 @@ pub(super) fn a_late_segment_of_the_log_that_was_here_before_is_void(guards: Gua
     Ok(())
 }
 
-/// A virtual machine is set back, memory and all, to where it owned the log; the log, on a disk of its own, is not.
-/// The owner writes again where it wrote before, under the same numbers.
+/// A virtual machine is rolled back, including its memory, to a point when it owned the log. The
+/// log is on a separate disk and is not rolled back, so the owner rewrites the same positions with
+/// the same LSNs.
 pub(super) fn an_owner_that_was_set_back_does_not_go_on_with_what_it_wrote_before(
     guards: Guards,
 ) -> Verdict {
-    // Small frames in one large block: the second is in shadow slot 0, the third in slot 1, which is read later.
+    // Small frames in one large block: the second is in shadow slot 0, the third in slot 1, which
+    // is read later.
     let format = Format {
         block_bytes: 1024,
         segment_bytes: 8192,

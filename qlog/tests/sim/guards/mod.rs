@@ -1,7 +1,8 @@
-//! Each guard has a history that goes well with it, and not without.
+//! Each guard has a scenario that passes with it and fails without it.
 //!
-//! A history is a few steps on one disk, told in the name of its function. The table below names one for every guard:
-//! a guard without one does not compile, and one whose history goes well without it fails the last test.
+//! A scenario, or *history*, is a few steps on one disk, described by its function's name. The
+//! table below assigns one to every guard. A guard without a history does not compile, and a
+//! history that passes without its guard fails the last test.
 
 mod ends;
 mod identity;
@@ -17,7 +18,7 @@ use qlog::{Guard, Guards};
 
 macro_rules! histories {
     ($($guard:ident => $history:ident,)*) => {
-        /// Its history, by name.
+        /// Returns the name and function of the guard's history.
         fn history_of(guard: Guard) -> (&'static str, fn(Guards) -> Verdict) {
             match guard {
                 $(Guard::$guard => (stringify!($history), $history),)*

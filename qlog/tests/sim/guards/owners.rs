@@ -1,4 +1,5 @@
-//! Two owners at once, and what of the older one arrives late. Nothing fences here: the disk does as each of them says.
+//! Concurrent owners, and late writes by the older one. There is no fencing here, so the disk
+//! accepts writes from both.
 
 use crate::sim::history::{History, Verdict, told};
 use crate::sim::oracle::{Found, Tolerance};
@@ -9,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::channel;
 
-/// The older owner is paused between its look at the superblock and its write of the next; in between another claims
-/// and commits.
+/// The older owner is paused between reading the superblock and writing the next one. Meanwhile,
+/// another owner claims and commits.
 pub(super) fn a_late_superblock_hits_none_of_the_next_owner(guards: Guards) -> Verdict {
     let mut history = History::new(guards);
     let older = history.owner(1)?;
@@ -42,8 +43,8 @@ pub(super) fn a_late_superblock_hits_none_of_the_next_owner(guards: Guards) -> V
     history.serves()
 }
 
-/// Before the first claim is written, another has claimed the same epoch, and the next owner the one after it: the
-/// first lands where the second was, and reads back well.
+/// Before the first claim is written, a second owner claims the same epoch and a third claims the
+/// next. The first claim then overwrites the second, and reads back correctly.
 pub(super) fn a_claim_that_others_have_overtaken_ends(guards: Guards) -> Verdict {
     let mut history = History::new(guards);
     let (_, first) = history.open()?;
@@ -80,7 +81,7 @@ pub(super) fn a_claim_that_others_have_overtaken_ends(guards: Guards) -> Verdict
     }
 }
 
-/// The older owner has the first write of a segment under way when it is deposed.
+/// The older owner is deposed while its first write to a segment is in flight.
 pub(super) fn a_late_first_write_of_a_segment_hits_none_of_the_next_owner(
     guards: Guards,
 ) -> Verdict {
@@ -129,7 +130,8 @@ impl Proof for Reservation {
     }
 }
 
-/// The write is under way while the next owner reads, and lands after its claim; the disk says that it is done.
+/// A write is in flight while the next owner reads the log, and lands after that owner's claim. The
+/// disk reports success.
 pub(super) fn what_was_written_while_ownership_ended_is_not_acknowledged(
     guards: Guards,
 ) -> Verdict {

@@ -1,4 +1,4 @@
-//! Good data is not written over before what replaces it is there.
+//! Valid data is never overwritten before its replacement is durable.
 
 use crate::sim::history::{History, Verdict, told};
 use crate::sim::tape::{Act, Op};
@@ -12,7 +12,7 @@ pub(super) fn a_torn_write_behind_an_acknowledged_record_leaves_it_alone(
     history
         .append(&log, b"acknowledged")
         .map_err(|e| told(&e))?;
-    // The power goes under the next one: every sector of its write is garbage.
+    // Power fails during the next append, leaving garbage in every sector of its write.
     let torn = history.fork();
     history.append(&log, b"torn").map_err(|e| told(&e))?;
     torn.disk.garble(history.last_write());
@@ -57,7 +57,7 @@ pub(super) fn a_damaged_checkpoint_is_replaced_by_the_one_before_it(guards: Guar
             .filter(|(offset, _)| history.is_chunk(*offset))
             .collect();
     }
-    // The next record begins a segment, and the one before it is free when nobody needs it.
+    // The next record starts a segment, and the previous segment is freed once it is not needed.
     history.append(&log, b"behind it").map_err(|e| told(&e))?;
     history
         .put(&log, "disk", b"a value")
@@ -74,7 +74,8 @@ pub(super) fn a_torn_superblock_leaves_the_one_before_it(guards: Guards) -> Verd
     history
         .append(&log, b"acknowledged")
         .map_err(|e| told(&e))?;
-    // The power goes under the superblock of a checkpoint: every sector of both copies is garbage.
+    // Power fails while a checkpoint's superblock is written: every sector of both copies is
+    // garbage.
     let torn = history.fork();
     let before = history.disk.now();
     history.checkpoint(&log, 1, 16).map_err(|e| told(&e))?;
@@ -99,7 +100,7 @@ pub(super) fn a_full_log_has_a_segment_for_the_next_owner(guards: Guards) -> Ver
     history.owner(2).map(|_| ())
 }
 
-/// An error once, and the next flush says that all is well: the pages are gone.
+/// One write fails and the next flush reports success, although the pages are lost.
 pub(super) fn a_failed_write_is_not_forgiven_by_the_next_flush(guards: Guards) -> Verdict {
     let mut history = History::new(guards);
     let log = history.owner(1)?;

@@ -1,9 +1,10 @@
-//! Every crash of every small world: sectors of 64 bytes, four a block (and eight: only then a block is in both of its
-//! shadow slots in turn).
+//! Exhaustive crash tests of small worlds. Sectors have 64 bytes, and a block has four or eight of
+//! them. Only with eight does a block alternate between both of its shadow slots.
 //!
-//! A world is a [`workload`] of up to four operations, from a new log or from one that has been through its ring; of it,
-//! every flush; of each, every state that a crash under the writes before it may leave ([`states`]); from each of
-//! these, recovery and the next claim, and every state that a crash of *that* may leave.
+//! A world is a [`workload`] of up to four operations, starting from a new log or from one whose
+//! ring has wrapped. For every flush, the test enumerates the states that a crash during the
+//! preceding writes may leave ([`states`]). From each state it runs recovery and the next claim,
+//! and enumerates the states that a *second* crash may leave.
 //!
 //! `cargo test --release -p qlog --test qlog -- --ignored --nocapture every_small_world`
 
@@ -22,16 +23,16 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use workload::{Life, STEPS, Start, Step};
 
-/// What was looked at.
+/// Statistics of the explored states.
 #[derive(Clone, Copy, Default, Debug)]
 struct Counts {
     workloads: u64,
-    /// Flushes with writes before them.
+    /// Number of flushes with pending writes.
     moments: u64,
-    /// Of these, more states than are looked at.
+    /// Number of flushes that had too many states and were only sampled.
     sampled: u64,
     crashes: u64,
-    /// Crashes of the recovery after a crash, each that leaves another disk.
+    /// Number of crashes during recovery that left distinct disk contents.
     second: u64,
 }
 
@@ -45,21 +46,21 @@ impl Counts {
     }
 }
 
-/// One world, and how much of it is looked at.
+/// Explores the crash states of one world.
 struct Look<'a> {
     start: &'a Start,
     guards: Guards,
     layout: Layout,
-    /// Of so many crashes, the recovery of one is crashed too.
+    /// Recovery is itself crashed for one in this many crashes.
     second_of: u64,
     counts: Counts,
-    /// Crashes of the recovery that were looked at under the present moment: what the disk holds, the record that must come
-    /// next, and whether all was there.
+    /// Recovery crashes already explored at the current crash point: the disk's digest, the
+    /// expected next LSN, and whether all writes survived.
     seen: HashSet<(u64, u64, bool)>,
     rng: Rng,
 }
 
-/// Every crash under the last operation of this workload.
+/// Explores every crash during the last operation of this workload.
 fn look(start: &Start, steps: &[Step], second_of: u64, guards: Guards) -> Result<Counts, String> {
     let mut look = Look {
         start,
@@ -77,7 +78,7 @@ fn look(start: &Start, steps: &[Step], second_of: u64, guards: Guards) -> Result
     let mut before = 0;
     for step in steps {
         before = life.disk.moments().len();
-        // One that finds no room has done nothing.
+        // An operation that finds the log full has no effect.
         let _full = life.step(*step);
     }
     let moments = life.disk.moments();
@@ -86,7 +87,7 @@ fn look(start: &Start, steps: &[Step], second_of: u64, guards: Guards) -> Result
         let (durable, pending) = over.patches[..moment.upto].split_at(moment.flushed);
         look.crash(durable, pending, &moment.oracle)?;
     }
-    // And when nothing is under way.
+    // Also crash with no write in flight.
     let oracle = lock(&life.oracle).clone();
     look.crash(&over.patches, &[], &oracle)?;
     Ok(look.counts)
@@ -107,7 +108,7 @@ impl Look<'_> {
         (states, chosen)
     }
 
-    /// Every state that a crash may leave now is recovered from.
+    /// Recovers from every state that a crash at this point may leave.
     fn crash(
         &mut self,
         durable: &[Patch],
@@ -134,7 +135,8 @@ impl Look<'_> {
         Ok(())
     }
 
-    /// It opens, with what it must have; the next owner claims it and writes; and a crash of the claim changes nothing.
+    /// Checks that the log opens with all required data, that the next owner can claim and write
+    /// it, and that a crash during the claim changes nothing.
     fn recover(
         &mut self,
         durable: &Arc<Vec<u8>>,
@@ -156,7 +158,7 @@ impl Look<'_> {
         let mut after = oracle.clone();
         after.settle(&found);
         let ticket = log.append(b"after all").map_err(|error| error.to_string());
-        // The ring may be full; a claim finds room all the same.
+        // The ring may be full, although a claim always finds room.
         if let Ok(ticket) = ticket {
             after.submit(ticket.lsn, b"after all");
             log.commit(ticket).map_err(|error| error.to_string())?;
@@ -166,7 +168,7 @@ impl Look<'_> {
             .map_err(|why| format!("after a claim: {why}"))?;
         if again {
             let moments = &disk.moments()[..claimed];
-            // What was there already is looked at as a first crash.
+            // Writes from before the claim are already covered by the first crash.
             let of_the_claim = moments.iter().filter(|moment| moment.upto > there);
             for moment in of_the_claim {
                 self.crash_again(durable, &disk, moment, oracle, &found)?;
@@ -175,9 +177,9 @@ impl Look<'_> {
         Ok(())
     }
 
-    /// Every state that a crash of the claim may leave is as good as the one that it began with: the records that were found
-    /// then are found again. A checkpoint that the owner before was about to store may be gone: the claim has not said that
-    /// it is there.
+    /// Checks that every state left by a crash during the claim recovers the same records as before
+    /// the claim. A checkpoint that the previous owner was about to store may be lost, because the
+    /// claim has not confirmed it.
     fn crash_again(
         &mut self,
         base: &[u8],
@@ -229,7 +231,7 @@ impl Look<'_> {
     }
 }
 
-/// Every workload of up to so many operations.
+/// Returns every workload of at most `most` operations.
 fn workloads(most: usize) -> Vec<Vec<Step>> {
     let mut all = vec![Vec::new()];
     let mut longest = all.clone();
@@ -249,10 +251,10 @@ fn workloads(most: usize) -> Vec<Vec<Step>> {
     all
 }
 
-/// How often a long look says how far it is.
+/// Interval between progress reports.
 const REPORT: Duration = Duration::from_secs(30);
 
-/// All of them, on two threads; the first that is wrong ends it.
+/// Explores all worlds on two threads, and stops at the first failure.
 fn worlds(most: usize, second_of: u64, guards: Guards) -> Result<Counts, String> {
     let begun = Instant::now();
     let starts = [Start::new(), Start::used(), Start::larger_blocks()];
@@ -305,7 +307,7 @@ fn every_crash_of_two_operations_leaves_what_was_acknowledged() {
     assert!(counts.crashes > 1_000 && counts.second > 1_000);
 }
 
-/// The worlds are alive: without what a crash can tell they go wrong.
+/// Shows that the worlds can find bugs: they fail when a crash-safety guard is disabled.
 #[test]
 fn a_guard_against_crashes_that_is_off_is_noticed_by_small_worlds() {
     for (guard, operations) in [

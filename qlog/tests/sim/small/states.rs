@@ -1,20 +1,22 @@
-//! What a crash may leave of the writes that were not flushed.
+//! The states in which a crash may leave unflushed writes.
 //!
-//! Each sector of each of them is there or not, and the sectors that are not may be as they were, garbage, or
-//! unreadable. A sector whose content the write does not change is the same either way.
+//! Each written sector either survives or does not. A missing sector may keep its old content, hold
+//! garbage, or be unreadable. A sector that the write does not change is the same either way.
 //!
-//! Of a superblock copy, which is 64 sectors, three cases can be told apart: none of it, all of it, and a part. A part is
-//! never whole, for its sums cover every byte; without its first sector it is remains as any other, or nothing, as none of it.
+//! A superblock copy has 64 sectors but only three distinguishable outcomes: absent, complete and
+//! partial. A partial copy is never valid, because its checksums cover every byte. Without its
+//! first sector it looks either like any other partial copy or like an absent one.
 
 use crate::sim::overlay::{Over, Patch, SECTOR};
 use crate::sim::rng::Rng;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The most states of one moment that are looked at; of more, so many by chance, and none and all.
+/// Maximum number of states explored per crash point. Larger sets are sampled at random, always
+/// including the states in which no write and every write survives.
 pub(super) const MOST: usize = 4096;
 
-/// What of the missing sectors is found.
+/// The result of reading a sector whose write was lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Missing {
     AsBefore,
@@ -22,29 +24,30 @@ pub(super) enum Missing {
     Unreadable,
 }
 
-/// A part of a write that is there or not as a whole.
+/// A part of a write whose outcome is chosen as a whole.
 struct Unit {
-    /// The sectors that it changes.
+    /// The sectors that this unit changes.
     sectors: Vec<Patch>,
-    /// What each of them adds to the digest of the disk.
+    /// Each sector's contribution to the disk's digest.
     digests: Vec<u64>,
-    /// For each alternative, which of them are there.
+    /// The surviving sectors for each alternative.
     alternatives: Vec<Range<usize>>,
 }
 
-/// All states of one moment.
+/// All states of one crash point.
 pub(super) struct States {
     /// The disk with everything that was flushed.
     pub(super) durable: Arc<Vec<u8>>,
-    /// How that differs from what it was made from.
+    /// Digest of the difference between `durable` and the base image.
     digest: u64,
     units: Vec<Unit>,
-    /// Of how many.
+    /// Total number of states.
     pub(super) all: usize,
 }
 
 impl States {
-    /// `is_superblock` tells by the offset.
+    /// Builds the states for the `pending` writes. `is_superblock` classifies a write by its
+    /// offset.
     pub(super) fn of(
         base: &[u8],
         durable: &[Patch],
@@ -87,7 +90,7 @@ impl States {
         }
     }
 
-    /// Which states are looked at.
+    /// Selects the states to explore.
     pub(super) fn chosen(&self, rng: &mut Rng) -> Vec<Vec<usize>> {
         let radix: Vec<usize> = self.units.iter().map(|it| it.alternatives.len()).collect();
         if self.all <= MOST {
@@ -108,8 +111,8 @@ impl States {
         chosen
     }
 
-    /// What lies over `durable` in that state. What is there of the pending writes is not flushed: a process that was killed
-    /// left it in the disk's cache.
+    /// Returns the layer on top of `durable` for the state `choice`. The surviving writes are
+    /// unflushed, as if a killed process had left them in the disk's cache.
     pub(super) fn over(&self, choice: &[usize], missing: Missing) -> Over {
         let mut over = Over::default();
         for (unit, choice) in self.units.iter().zip(choice) {
@@ -135,7 +138,8 @@ impl States {
         over
     }
 
-    /// What the disk holds in that state, of all states that were made from the same disk.
+    /// Returns a digest that identifies the disk's contents among all states with the same base
+    /// image.
     pub(super) fn digest(&self, choice: &[usize]) -> u64 {
         let there = self.units.iter().zip(choice);
         let there =
@@ -143,7 +147,8 @@ impl States {
         there.fold(self.digest, |all, one| all.wrapping_add(*one))
     }
 
-    /// These sectors as one write, with what lies between them: the next crash takes it for one, too.
+    /// Merges the sectors and the gaps between them, so that the next crash also treats them as one
+    /// write.
     fn write_of(&self, sectors: &[Patch]) -> Option<Patch> {
         let (first, last) = (sectors.first()?, sectors.last()?);
         if sectors.len() == 1 {
@@ -159,13 +164,13 @@ impl States {
         })
     }
 
-    /// Is all of it there?
+    /// Returns whether all pending writes survive in the state `choice`.
     pub(super) fn is_whole(&self, choice: &[usize]) -> bool {
         choice.iter().all(|choice| *choice == 1)
     }
 }
 
-/// The sectors that the write changes.
+/// Returns the sectors that the write changes.
 fn changed(before: &[u8], write: &Patch) -> Vec<Patch> {
     let before = &before[write.offset..][..write.bytes.len()];
     let sectors = write.bytes.chunks(SECTOR).zip(before.chunks(SECTOR));
@@ -178,8 +183,8 @@ fn changed(before: &[u8], write: &Patch) -> Vec<Patch> {
         .collect()
 }
 
-/// What a digest of the whole disk changes by with this sector. Digests of sectors are added up, so the order of writes does
-/// not count.
+/// Returns the amount by which this sector changes the disk's digest. Sector digests are summed, so
+/// the order of writes does not matter.
 fn difference(before: &[u8], sector: &Patch) -> u64 {
     let old = &before[sector.offset..][..sector.bytes.len()];
     digest_at(sector.offset, &sector.bytes).wrapping_sub(digest_at(sector.offset, old))

@@ -1,4 +1,4 @@
-//! What owners do in a small world.
+//! The operations that owners perform in a small world.
 
 use crate::sim::history::{SCALED, sized};
 use crate::sim::oracle::{Found, Oracle};
@@ -10,21 +10,21 @@ use std::sync::Arc;
 /// One operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Step {
-    /// A record that fits behind others into a block is committed.
+    /// Commits a record that fits into a block after other records.
     Small,
-    /// A record that does not fit into one block is committed.
+    /// Commits a record that does not fit into one block.
     Large,
-    /// A record is appended, and goes with the next commit.
+    /// Appends a record and leaves it for the next commit.
     Leave,
-    /// Everything durable is checkpointed.
+    /// Checkpoints all durable records.
     Checkpoint,
-    /// An object is stored.
+    /// Stores an object.
     Object,
-    /// A proof behind the last record.
+    /// Writes a seal after the last record.
     Seal,
-    /// The log is closed, and somebody else claims it.
+    /// Closes the log, which another owner then claims.
     Close,
-    /// The owner is killed, and somebody else claims the log.
+    /// Kills the owner. Another owner then claims the log.
     Owner,
 }
 
@@ -39,7 +39,7 @@ pub(super) const STEPS: [Step; 8] = [
     Step::Owner,
 ];
 
-/// Four segments of four blocks of four sectors: one frame fits behind another into a block.
+/// Returns a format with four segments of four blocks of four sectors. Two frames fit into a block.
 fn four_a_block() -> Format {
     sized(Format {
         segment_bytes: 4 * 256,
@@ -48,7 +48,8 @@ fn four_a_block() -> Format {
     })
 }
 
-/// Eight sectors a block: several frames do, so a block's images are in both shadow slots in turn.
+/// Returns a format with eight sectors per block. Several frames fit into a block, so its images
+/// alternate between both shadow slots.
 fn eight_a_block() -> Format {
     sized(Format {
         block_bytes: 512,
@@ -59,7 +60,7 @@ fn eight_a_block() -> Format {
     })
 }
 
-/// Where a world begins.
+/// The initial state of a world.
 pub(super) struct Start {
     pub(super) name: &'static str,
     pub(super) format: Format,
@@ -69,12 +70,12 @@ pub(super) struct Start {
 }
 
 impl Start {
-    /// A log that was just made.
+    /// Returns a newly created log.
     pub(super) fn new() -> Self {
         Self::of("new", four_a_block())
     }
 
-    /// One of larger blocks.
+    /// Returns a newly created log with larger blocks.
     pub(super) fn larger_blocks() -> Self {
         Self::of("larger blocks", eight_a_block())
     }
@@ -89,8 +90,9 @@ impl Start {
         }
     }
 
-    /// A log that has been through its ring more than once, with two checkpoints, two objects, and a last owner that
-    /// was killed with its tail in a shadow slot: old laps are everywhere.
+    /// Returns a log whose ring has wrapped more than once, leaving stale data everywhere. It has
+    /// two checkpoints and two objects, and its last owner was killed with the tail in a shadow
+    /// slot.
     pub(super) fn used() -> Self {
         let mut life = Life::begin(&Self::new(), Guards::ALL_ON);
         let turn = [
@@ -122,7 +124,7 @@ impl Start {
     }
 }
 
-/// Owners on one disk, from a start.
+/// Runs successive owners on one disk from an initial state.
 pub(super) struct Life {
     guards: Guards,
     base: Arc<Vec<u8>>,
@@ -134,7 +136,7 @@ pub(super) struct Life {
 }
 
 impl Life {
-    /// The first owner claims.
+    /// Starts a run by claiming the log as the first owner.
     pub(super) fn begin(start: &Start, guards: Guards) -> Self {
         let oracle = Shared::default();
         *lock(&oracle) = start.oracle.clone();
@@ -163,7 +165,7 @@ impl Life {
         self.log = Some(log);
     }
 
-    /// Does it; an operation that finds no room has done nothing.
+    /// Performs the operation. It has no effect if the log is full.
     pub(super) fn step(&mut self, step: Step) -> Result<(), WriteError> {
         match step {
             Step::Small => self.append(12, true),

@@ -1,4 +1,4 @@
-//! What an arbitration machine is told once, at its start.
+//! The configuration of an arbitration machine.
 
 use super::guards::Guards;
 use crate::ids::{ClusterTag, Mode, NodeNumber};
@@ -15,47 +15,48 @@ pub struct ParkedMark {
     pub holder: Key,
 }
 
-/// What the operator allows.
+/// Behaviour that the operator has chosen.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Policy {
-    /// Keep contending after a lost race, instead of ending with it.
+    /// Keep contending after a lost race instead of stopping.
     pub wait: bool,
-    /// Never preempt: take only what nobody holds.
+    /// Never preempt: take the disk only if it has no holder.
     pub no_preempt: bool,
     /// PREEMPT instead of PREEMPT AND ABORT (the barrier becomes a LUN reset).
     pub no_abort: bool,
-    /// Go on when the target does not persist reservations through power loss.
+    /// Continue even if the target does not persist reservations through power loss.
     pub accept_no_aptpl: bool,
     /// Take a disk although keys of another cluster are registered on it, and remove them.
     pub evict_foreign: bool,
-    /// The operator's word that all other nodes are down: no challenge wait.
+    /// Skip the challenge wait, because the operator has confirmed that all other nodes are down.
     pub others_are_down: bool,
-    /// There is a quorum log: ask for its parked mark, and for the epoch after a power loss.
+    /// Whether the disk has a quorum log. If so, the machine reads its parked mark, and its epoch
+    /// after a power loss.
     pub has_log: bool,
 }
 
-/// What an arbitration machine is told once, at its start.
+/// The configuration of an arbitration machine, fixed at its start.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Config {
     /// The protocol.
     pub mode: Mode,
-    /// The cluster, and its times.
+    /// The tag that identifies the cluster and its timing parameters.
     pub cluster: ClusterTag,
     /// This node.
     pub node: NodeNumber,
     /// How many paths (nexuses) this node has to the disk; at least one.
     pub paths: u16,
-    /// The times in force.
+    /// The timing parameters.
     pub times: Times,
-    /// What the operator allows.
+    /// Behaviour that the operator has chosen.
     pub policy: Policy,
-    /// All on, but in the test that each is noticed.
+    /// The enabled guards. Only the tests of the guards disable any.
     #[doc(hidden)]
     pub guards: Guards,
 }
 
 impl Config {
-    /// One path, the operator's word for nothing, all guards on.
+    /// Creates a configuration with one path, the default policy and all guards enabled.
     #[must_use]
     pub fn new(mode: Mode, cluster_name: &str, node: NodeNumber, times: Times) -> Self {
         Self {
@@ -69,8 +70,9 @@ impl Config {
         }
     }
 
-    /// How long this node waits for its turn after a lost race: by its number, so that two losers do not
-    /// meet again; the order starts over after sixteen nodes, so that a high number is not slow.
+    /// Returns this node's back-off after a lost race. It depends on the node number, so that two
+    /// losers do not collide again, and wraps after sixteen nodes, so that high numbers are not
+    /// slow.
     pub(super) fn own_turn(&self) -> Duration {
         let order = u32::from(self.node.0.saturating_sub(1) % 16);
         self.times.rechallenge_interval * order

@@ -1,7 +1,7 @@
-//! What an arbitration machine has asked its driver to do, and what is still outstanding.
+//! The output queue of an arbitration machine, and its outstanding commands.
 //!
-//! Invariants: a command's id is never used twice; at most one command is out on a path, so that a path
-//! that hangs holds up nothing but itself; nothing here decides anything.
+//! Invariants: command ids are never reused; each path has at most one outstanding command, so that
+//! a hung path blocks no other; this module makes no decisions.
 
 use super::guards::Guard;
 use super::{CommandId, Config, Event, Output, PathId};
@@ -9,11 +9,11 @@ use crate::Instant;
 use scsi::reservation::{Answer, Refusal, Uncertainty, Verb};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The point that a normalised machine's clock shows. Ages above it are all the same age: no rule looks
-/// further back than a minute.
+/// The current time of a normalised machine. Greater ages saturate, which is harmless because no
+/// rule looks back more than a minute.
 pub(super) const NORMAL_NOW: Instant = Instant::since_zero(std::time::Duration::from_secs(3600));
 
-/// A command that is out.
+/// An outstanding command.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Sent {
     pub(super) path: PathId,
@@ -21,7 +21,7 @@ pub(super) struct Sent {
     pub(super) sent_at: Instant,
 }
 
-/// Outputs, and commands that are out.
+/// Queued outputs and outstanding commands.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Dispatch {
     pub(super) config: Config,
@@ -29,7 +29,7 @@ pub(super) struct Dispatch {
     outbox: VecDeque<Output>,
     next_id: u64,
     out: BTreeMap<CommandId, Sent>,
-    /// The one question about the log that is out.
+    /// The outstanding log query, if any.
     question: Option<CommandId>,
 }
 
@@ -49,10 +49,10 @@ impl Dispatch {
         self.config.guards.stands(guard)
     }
 
-    /// Asks for this verb on this path.
+    /// Asks the driver to perform `verb` on `path`.
     ///
     /// # Panics
-    /// When the path is busy: a machine looks before it asks.
+    /// If the path is busy. The caller must check that first.
     pub(super) fn perform(&mut self, path: PathId, verb: Verb) -> CommandId {
         assert!(!self.is_busy(path), "one command at a time on a path");
         let id = self.fresh_id();
@@ -80,14 +80,14 @@ impl Dispatch {
         id
     }
 
-    /// Asks about the log; only the answer to the last question counts.
+    /// Sends a log query, which supersedes any earlier one.
     pub(super) fn question(&mut self, output: impl FnOnce(CommandId) -> Output) {
         let id = self.fresh_id();
         self.question = Some(id);
         self.outbox.push_back(output(id));
     }
 
-    /// Is this the answer to the last question? Counts once.
+    /// Completes the outstanding log query if it has this id, and returns whether it did.
     pub(super) fn is_answered(&mut self, id: CommandId) -> bool {
         self.question.take_if(|question| *question == id).is_some()
     }
@@ -98,7 +98,7 @@ impl Dispatch {
         id
     }
 
-    /// The command has come back. `None` when it is not one of ours, or came back already.
+    /// Removes a completed command. Returns `None` if the id is unknown or has already completed.
     pub(super) fn take_back(&mut self, id: CommandId) -> Option<Sent> {
         self.out.remove(&id)
     }
@@ -119,8 +119,8 @@ impl Dispatch {
         self.outbox.pop_front()
     }
 
-    /// Moves the clock to [`NORMAL_NOW`] and numbers the commands that are out from 1; the pairs are old
-    /// and new ids.
+    /// Moves the clock to [`NORMAL_NOW`] and renumbers the outstanding commands from 1. Returns the
+    /// pairs of old and new ids.
     pub(super) fn normalize(&mut self) -> Vec<(CommandId, CommandId)> {
         assert!(self.outbox.is_empty(), "drain the outputs first");
         let now = self.now;
@@ -142,7 +142,7 @@ impl Dispatch {
     }
 }
 
-/// `at`, on a clock that shows [`NORMAL_NOW`] when it showed `now`.
+/// Shifts `at` to a clock on which `now` is [`NORMAL_NOW`].
 pub(super) fn normal(at: Instant, now: Instant) -> Instant {
     if at >= now {
         NORMAL_NOW + at.saturating_since(now)
@@ -151,17 +151,18 @@ pub(super) fn normal(at: Instant, now: Instant) -> Instant {
     }
 }
 
-/// One command after the other.
+/// The state of a sequence of commands that are sent one at a time.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Errand {
     pub(super) awaited: Option<CommandId>,
-    /// When the phase is taken up again after a command without a definite end.
+    /// When to resume the phase after a command without a definite outcome.
     pub(super) retry_at: Option<Instant>,
-    /// How many of those there were in a row.
+    /// Number of consecutive commands without a definite outcome.
     pub(super) stumbles: u32,
 }
 
-/// What a person is told about an answer that is neither done, nor a conflict, nor an attention.
+/// Describes a failed command for the operator. Returns `None` for a success, a conflict or a unit
+/// attention.
 pub(super) fn trouble(answer: &Answer) -> Option<String> {
     match answer {
         Answer::Done(_) | Answer::Conflict { .. } | Answer::Attention(_) => None,

@@ -1,22 +1,23 @@
-//! What an arbiter tells the people and programs around it.
+//! The events that an arbiter reports to operators and programs.
 
 use super::io::{BarrierKind, PathId};
 use crate::Instant;
 use scsi::reservation::{Attention, Key, Registration, Reservation};
 use std::time::Duration;
 
-/// Why the machine does not contend at all. Nothing was changed on the disk, or it was undone; but for a reservation that
-/// turned out to be this node's: that stays, as after a death, for to release it would open the disk.
+/// Why the machine refuses to contend. Any change to the disk has been undone, except for a
+/// reservation that turned out to be this node's. That reservation stays, as after a crash, because
+/// releasing it would leave the disk unprotected.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Refused {
-    /// Keys of another cluster, or of other times, are registered.
+    /// The disk has keys of another cluster, or of one with different timing parameters.
     Foreign {
         /// The foreign registrations.
         registrations: Vec<Registration>,
     },
-    /// Power loss would open the disk: PTPL_A reads 0 after REGISTER, or in the win.
+    /// A power loss would clear the reservation: PTPL_A reads 0 after REGISTER or during the win.
     NoAptpl,
-    /// The disk does not have what the mode needs; the text names it.
+    /// The disk lacks the named feature, which the mode requires.
     Unsupported(String),
     /// The disk is under an SPC-2 reservation while the mode is persistent, or the reverse.
     OtherProtocol,
@@ -24,59 +25,61 @@ pub enum Refused {
     NoPath(String),
     /// The disk refuses to register this nexus under any key that it may have.
     CannotRegister(String),
-    /// Another nexus that is alive defends with this node's number, or has this node's very key.
+    /// Another live nexus defends with this node's number, or has the same key as this node.
     DuplicateNode {
-        /// Its key.
+        /// The other nexus's key.
         key: Key,
     },
 }
 
-/// Why the machine stands still for good.
+/// Why the machine has stopped permanently.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Stopped {
-    /// It never owned the disk: another holds it, or won the race, and `Policy::wait` is off.
+    /// This node never owned the disk: another node holds it or won the race, and `Policy::wait` is
+    /// off.
     NotTaken {
-        /// The holder, where the disk tells.
+        /// The holder, if the disk reports one.
         holder: Option<Reservation>,
     },
-    /// It was refused.
+    /// The machine refused to contend.
     Refused(Refused),
-    /// It was the owner and lost the disk to another, or could not take it again after a power loss.
+    /// The owner lost the disk to another node, or could not retake it after a power loss.
     Deposed {
-        /// The holder, where the disk tells.
+        /// The holder, if the disk reports one.
         holder: Option<Reservation>,
     },
-    /// It was the owner and could not prove it within the self-stop age.
+    /// The owner could not prove its ownership within the self-stop age.
     SelfStop {
         /// The age of the last clean round.
         age: Duration,
     },
-    /// It parked: it holds the disk still, and writes nothing more.
+    /// The owner parked: it still holds the disk, but no longer writes.
     Parked,
-    /// It gave back what it had, or may have had.
+    /// This node released any reservation and registration that it may have had.
     Released {
-        /// A read afterwards showed that nothing of this node is left; else nobody knows.
+        /// Whether a later read showed that this node left nothing behind. Otherwise the outcome is
+        /// unknown.
         confirmed: bool,
     },
-    /// It was contending, and was told to stop; nothing of it is left on the disk.
+    /// This node was asked to stop while contending, and left nothing on the disk.
     Withdrawn,
 }
 
-/// What happened, in the words that a timeline prints.
+/// An arbitration event, as printed in a timeline.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Event {
-    /// The state of the disk at the first look.
+    /// The state of the disk at the first read.
     Found {
         /// The reservation in force.
         reservation: Option<Reservation>,
-        /// Who is registered.
+        /// The registrations on the disk.
         registrations: Vec<Registration>,
     },
     /// A registration of an earlier process or term of this node was found and replaced.
     Reborn {
         /// The key that was found.
         old: Key,
-        /// Its nexus was the holder.
+        /// Whether the old key's nexus was the holder.
         was_holder: bool,
     },
     /// This node is registered on a path.
@@ -88,11 +91,11 @@ pub enum Event {
     },
     /// SCSI-2: a LUN reset was sent to challenge the owner.
     ResetSent,
-    /// The challenge wait runs.
+    /// The challenge wait has started.
     Waiting {
-        /// The holder that is challenged, where the disk tells.
+        /// The challenged holder, if the disk reports one.
         holder: Option<Reservation>,
-        /// When the look comes.
+        /// When the wait ends and the disk is checked.
         until: Instant,
     },
     /// The challenge wait starts over.
@@ -100,32 +103,33 @@ pub enum Event {
         /// The reset attention that was seen.
         attention: Attention,
     },
-    /// The race was lost; the next try comes then.
+    /// This node lost the race.
     Lost {
-        /// The holder, where the disk tells.
+        /// The holder, if the disk reports one.
         holder: Option<Reservation>,
-        /// When this node contends again; none when it does not.
+        /// When this node contends again, or `None` if it will not.
         again_at: Option<Instant>,
     },
-    /// The holder has parked, or did not defend for the whole wait: its key is preempted; or the free disk is reserved.
+    /// This node is reserving a free disk, or preempting a holder that has parked or did not defend
+    /// during the whole wait.
     Taking {
         /// The key that is preempted.
         victim: Option<Key>,
-        /// It has parked the disk; else the wait is over, and it did not defend.
+        /// Whether the holder parked the disk. Otherwise it did not defend during the wait.
         handed_over: bool,
     },
-    /// The disk has answered that take with GOOD. That is not a win yet: a read has to show it.
+    /// The take returned GOOD. It is not a win until a read confirms it.
     Taken,
-    /// The old owner's writes are out of the way.
+    /// The barrier against the previous owner's outstanding writes is complete.
     Barrier(BarrierKind),
-    /// The disk refuses everybody else; the log may be read.
+    /// The disk refuses all other nodes, and the log may be read.
     Held {
         /// The key of this term.
         key: Option<Key>,
         /// The send time of the first clean round.
         proved_at: Instant,
     },
-    /// Whatever the disk cannot fence may start.
+    /// This node is the owner, and may start work that the disk cannot fence.
     Owner {
         /// The key of this term.
         key: Option<Key>,
@@ -137,72 +141,73 @@ pub enum Event {
     },
     /// A registration that is not this node's was removed.
     Removed {
-        /// It.
+        /// The removed registration.
         registration: Registration,
-        /// Not of this cluster, or of other times.
+        /// Whether the key belongs to another cluster or to different timing parameters.
         foreign: bool,
     },
-    /// Three foreign registrations within a minute: somebody is fighting over this disk.
+    /// Three foreign registrations appeared within a minute: another initiator is competing for
+    /// this disk.
     Contested {
-        /// The last one.
+        /// The latest foreign registration.
         registration: Registration,
     },
-    /// One round met more keys to remove than the times cover (m): while as many challengers come at once, a
-    /// live owner may be late with one of them. Told once a round.
+    /// A round had more keys to remove than the timing parameters allow for (m). With that many
+    /// simultaneous challengers, a live owner may remove one too late. Emitted once per round.
     Crowded {
-        /// How many so far in this round.
+        /// Number of keys so far in this round.
         keys: u32,
-        /// How many the times cover.
+        /// Number of keys that the timing parameters allow for.
         covered: u32,
     },
-    /// This node's key is registered by nexuses that this node did not send it to: a copy of this node is at
-    /// work, with its number and its serials, or somebody has copied the key.
+    /// This node's key is registered on nexuses that this node did not send it to. Either a clone
+    /// with the same number and serials is running, or the key was copied.
     KeyShared {
         /// The key.
         key: Key,
-        /// How many initiator ports have it.
+        /// Number of initiator ports that have the key.
         nexuses: u32,
-        /// How often this node sent it.
+        /// Number of times that this node sent the key.
         sent: u32,
     },
-    /// Under the owner, persistence through power loss (PTPL_A) was found off, or is on again: the last
-    /// REGISTER of any nexus decides it for the whole logical unit.
+    /// The owner found persistence through power loss (PTPL_A) disabled, or enabled again. The last
+    /// REGISTER from any nexus sets it for the whole logical unit.
     Aptpl {
-        /// It reads 1.
+        /// Whether PTPL_A reads 1.
         active: bool,
     },
-    /// A round was voided or could not be finished; the text says why. Ownership ages on.
+    /// A round was invalidated or could not finish. The proof of ownership keeps ageing.
     RoundFailed {
-        /// Why.
+        /// The reason.
         why: String,
         /// The age of the last clean round.
         age: Duration,
     },
     /// A defence round started late.
     Late {
-        /// By how much.
+        /// The delay.
         by: Duration,
     },
-    /// A command did not come to a definite end, or was refused.
+    /// A command was refused or had no definite outcome.
     Trouble {
-        /// On which path.
+        /// The command's path.
         path: PathId,
         /// The name of the verb.
         verb: &'static str,
-        /// What came back.
+        /// A description of the failure.
         why: String,
     },
-    /// An attention was met.
+    /// The disk reported a unit attention.
     Attention {
-        /// On which path.
+        /// The path that received the attention.
         path: PathId,
-        /// It.
+        /// The unit attention.
         attention: Attention,
     },
-    /// SCSI-2: a reset opened the disk, and it is reserved again, by this owner or by another one. Power loss without APTPL
-    /// likewise.
+    /// A reset (SCSI-2) or a power loss without APTPL cleared the reservation. This owner or
+    /// another has since reserved the disk again.
     Exposed {
-        /// How long the disk may have been open, at most.
+        /// Upper bound on how long the disk was unreserved.
         at_most: Duration,
     },
     /// The disk lost power and this owner has taken it again, under a new key.
@@ -212,23 +217,25 @@ pub enum Event {
     },
     /// A path failed, or is registered again.
     Path {
-        /// Which.
+        /// The affected path.
         path: PathId,
-        /// Registered and usable.
+        /// Whether the path is registered and usable.
         usable: bool,
     },
-    /// The machine stands still for good.
+    /// The machine has stopped permanently.
     Stopped(Stopped),
 }
 
 impl Event {
-    /// A wait that has no time left.
+    /// Returns the event that signals readiness: a wait with no time left.
     pub(super) const fn ready(holder: Option<Reservation>) -> Self {
         let until = Instant::ZERO;
         Self::Waiting { holder, until }
     }
 
-    /// Could a machine that [asks first](super::Arbitration::ask_first) take the disk now? It repeats this twice in a defend interval.
+    /// Returns whether the event signals that a machine that [asks
+    /// first](super::Arbitration::ask_first) could take the disk now. The machine repeats it twice
+    /// per defend interval.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         matches!(self, Self::Waiting { until, .. } if *until == Instant::ZERO)

@@ -1,24 +1,25 @@
-//! The guards of arbitration, each by name.
+//! The named safety guards of arbitration.
 //!
-//! A guard is one condition that keeps a rule of the design. Each is consulted at exactly one place, so
-//! that a test can switch it off alone and demand that something fails: a guard whose removal nobody
-//! notices is either not tested or not needed. Shipped machines have all of them on.
+//! A guard is a condition that enforces one rule of the design. Each is checked in exactly one
+//! place, so that a test can disable it alone and require a failure. A guard whose removal goes
+//! unnoticed is either untested or unnecessary. All guards are enabled in production.
 
 crate::guards::guards! {
     // Before anything is changed.
-    /// A disk with foreign registrations is refused at the first look.
+    /// A disk with foreign registrations is refused at the first read.
     ForeignRefusedAtFirstLook,
-    /// Foreign registrations that came later are refused when the holder is noted and at the look.
+    /// Later foreign registrations cause a refusal when the holder is recorded and at the check
+    /// after the wait.
     ForeignRefusedInChallenge,
-    /// Under `no_preempt` a held disk is not even registered on.
+    /// With `no_preempt`, a node does not even register on a disk that has a holder.
     NoPreemptLeavesTheHolder,
-    /// A disk that cannot keep reservations through power loss is refused before it is registered on.
+    /// A disk that cannot persist reservations through power loss is refused before registering.
     AptplCapable,
     /// PTPL_A is read back after REGISTER.
     AptplReadBack,
-    /// PTPL_A is read back in the win: any nexus's REGISTER since may have switched it off.
+    /// PTPL_A is read back during the win, because a REGISTER from any nexus may have cleared it.
     AptplReadBackInWin,
-    /// An owner looks at PTPL_A again when the disk's generation has moved, and switches it on again.
+    /// An owner rechecks PTPL_A when the disk's generation changes, and re-enables it.
     AptplKeptOn,
 
     // Keys.
@@ -26,7 +27,8 @@ crate::guards::guards! {
     FreshKeyForEachRegister,
     /// A serial that gives a key seen on the disk is skipped.
     KeyUnlikeThoseSeen,
-    /// One's own key on more nexuses than it was sent to: another node has this node's number and serials.
+    /// Finding this node's key on more nexuses than it was sent to means that another node has the
+    /// same number and serials.
     KeySentNoFurther,
     /// REGISTER names the key that the nexus is thought to have; it never ignores the existing one.
     ExistingKeyIsNamed,
@@ -34,61 +36,66 @@ crate::guards::guards! {
     // The challenge.
     /// No take before the challenge wait is over.
     FullWait,
-    /// The wait begins with the GOOD of the last REGISTER, not with its sending.
+    /// The wait starts when the last REGISTER returns GOOD, not when it is sent.
     WaitFromGood,
-    /// Own key gone at the look: lost.
+    /// A challenger loses if its key is gone after the wait.
     OwnKeySurvived,
-    /// Another holder than the noted one at the look, or none, or one: lost.
+    /// A challenger loses if the holder changed, disappeared or appeared during the wait.
     HolderUnchanged,
-    /// Only a parked mark that names the present holder's key spares the wait.
+    /// A parked mark skips the wait only if it names the current holder's key.
     ParkedMarkNamesHolder,
-    /// A holder with this node's number that defends is a duplicate, not a race to run again.
+    /// A defending holder with this node's number is a duplicate node, and is not challenged again.
     DuplicateNodeRefused,
-    /// A loser takes its own key away.
+    /// A loser unregisters its key.
     LoserUnregisters,
-    /// A loser whose unregister may still take effect has not won, though it turns out to hold.
+    /// A loser whose unregistration may still take effect has not won, even if it is the holder.
     UnsettledLeaveIsNoWin,
-    /// A nexus that is found holding, though no take was sent with its key and it did not hold when it registered, waits
-    /// like any other: an older RESERVE took effect late, on a disk that does not compare its key. On a disk that forgets
-    /// reservations without power it waits in any case: the life before may have taken it without a wait.
+    /// A nexus that turns out to be the holder must still wait if no take was sent with its key and
+    /// it was not the holder when it registered: an older RESERVE took effect late, on a disk that
+    /// does not compare its key. On a disk that loses reservations at power loss it always waits,
+    /// because the previous incarnation may have taken the disk without waiting.
     HoldingIsEarned,
-    /// A loser starts over only after one wait from its REGISTER and its turn in the nodes' order.
+    /// A loser retries only after one challenge wait from its REGISTER, plus a delay that depends
+    /// on its node number.
     LosersTakeTurns,
 
     // The win.
-    /// The old owner's writes are out of the way before the log may be read.
+    /// The barrier against the previous owner's writes completes before the log may be read.
     BarrierBeforeHeld,
-    /// Removing registrations that are not the holder's calls for a barrier of its own.
+    /// Removing registrations other than the holder's requires another barrier.
     BarrierAfterSweep,
     /// `Held` comes with the first clean round, not with the take.
     FirstCleanRound,
-    /// `Owner` comes the settle time after `Held`.
+    /// `Owner` follows `Held` only after the settle time.
     SettleBeforeOwner,
     /// Without a barrier the log may be read only after the settle time.
     SettleIsTheLastBarrier,
-    /// A win that only the settle time barred is looked at once more when that is over, like any other.
+    /// If the settle time was the only barrier, the state is read again after it, as after any
+    /// other barrier.
     SettledWinIsLookedAt,
 
     // Rounds.
-    /// A round is as old as the send of its read, not as its reply.
+    /// A round's age counts from when its read was sent, not from the reply.
     ProofIsSendTime,
     /// A reply that is older than the self-stop age proves nothing.
     StaleReplyIsVoid,
-    /// After removing keys the state is read again: clean is a read that shows nobody else.
+    /// The state is read again after removing keys. A round is clean only if a read shows no other
+    /// registrant.
     SweepIsReadBack,
-    /// Another holder in a round: deposed.
+    /// An owner that finds another holder in a round is deposed.
     OtherHolderDeposes,
-    /// Own key gone in a round: deposed (or a power loss).
+    /// An owner whose key is gone in a round is deposed, unless the disk lost power.
     KeyGoneDeposes,
-    /// A path that comes back in a term is registered again only after a clean round that was sent since.
+    /// A path that recovers during a term is registered again only after a clean round sent since
+    /// its recovery.
     JoinFollowsACleanRound,
-    /// At the self-stop age the owner stops itself, whatever else has arrived.
+    /// At the self-stop age the owner stops itself, regardless of other input.
     SelfStop,
     /// An owner that is not fed stops defending.
     FedToDefend,
 
-    // Giving back.
-    /// An owner that gives back and finds another holding, or its own key gone, has lost the disk.
+    // Releasing.
+    /// An owner that finds another holder, or its key gone, while releasing has lost the disk.
     ReleaseIsProved,
 
     // Power loss.
@@ -100,32 +107,34 @@ crate::guards::guards! {
     RetakeNeedsOwnEpoch,
 
     // SCSI-2.
-    /// A disk that answers GOOD is not free: the full wait is probed before RESERVE.
+    /// A GOOD response does not prove that the disk is free: it is probed for the full wait before
+    /// RESERVE.
     Spc2ProbesFullWait,
     /// The challenger polls while it waits.
     Spc2PollsWhileWaiting,
     /// The challenger drains the attention of its own reset at once.
     Spc2DrainsOwnAttention,
-    /// A conflict during the wait: lost.
+    /// A challenger loses if it gets a conflict during the wait.
     Spc2ConflictLoses,
-    /// A reset attention during the wait starts it over.
+    /// A reset attention during the wait restarts the wait.
     Spc2AttentionRestartsWait,
     /// A gap in the polling starts the wait over.
     Spc2PollGapRestartsWait,
-    /// A poll without a definite end may have taken a reset attention with it: the wait starts over.
+    /// A poll without a definite outcome may have consumed a reset attention, so the wait restarts.
     Spc2UnsurePollRestartsWait,
-    /// RESERVE that meets an attention is not repeated: the wait starts over.
+    /// A RESERVE that gets an attention is not retried. The wait restarts instead.
     Spc2ReserveOnce,
-    /// A win without an end within the self-stop age is lost.
+    /// A win that does not complete within the self-stop age is lost.
     Spc2WinIsFresh,
-    /// A reset during the win makes the barrier due again, once the disk is reserved again.
+    /// A reset during the win requires a new barrier once the disk is reserved again.
     Spc2ResetRenewsBarrier,
-    /// `Owner` comes with a clean round that was sent after the settle time, and not with its end.
+    /// `Owner` requires a clean round sent after the settle time. The end of that time is not
+    /// enough.
     Spc2OwnerNeedsARound,
-    /// An owner that meets a reset attention reserves again at once.
+    /// An owner that gets a reset attention reserves again immediately.
     Spc2ReservesAgainAtOnce,
     /// After a re-login the owner reserves first, without waiting for its next round.
     Spc2ReservesAfterLogin,
-    /// An owner gives back only what a round has just shown to be its own.
+    /// An owner releases the disk only after a round has just proved its ownership.
     Spc2ReleaseIsProved,
 }

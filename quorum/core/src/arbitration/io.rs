@@ -1,19 +1,20 @@
-//! What goes into an arbitration machine, and what comes out.
+//! The inputs and outputs of an arbitration machine.
 
 use super::{Event, ParkedMark};
 use crate::Instant;
 use scsi::reservation::{Exchange, Verb};
 use std::time::Duration;
 
-/// One of this node's paths (nexuses) to the disk, from zero.
+/// The zero-based index of one of this node's paths (nexuses) to the disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct PathId(pub u16);
 
-/// One command of this machine; never used twice.
+/// Identifies a command of this machine. Never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct CommandId(pub u64);
 
-/// How the disk was cleared of the old owner's writes between the win and the first read of the log.
+/// How the disk was cleared of the old owner's writes between the win and the first read of the
+/// log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum BarrierKind {
     /// PREEMPT AND ABORT of the old holder, where no LUN reset can be sent.
@@ -22,110 +23,113 @@ pub enum BarrierKind {
     LunReset,
     /// CLEAR TASK SET.
     ClearTaskSet,
-    /// Nothing could be sent: only the settle time stands between. Best effort, and said so.
+    /// No barrier command could be sent, so only the settle time protects the log. Reported as best
+    /// effort.
     SettleOnly,
     /// NVMe's preempt and abort.
     Nvme,
 }
 
-/// What a driver tells the machine.
+/// An input from the driver.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Input {
-    /// Begin. `serials` is a block of key serials that were never used before, first and count; an empty one is
-    /// asked for ([`Output::NeedSerials`]) once the state of the disk has been read, so that the driver may choose
-    /// them above what is registered.
+    /// Starts the machine. `serials` is a block of unused key serials. If it is empty, the machine
+    /// requests one ([`Output::NeedSerials`]) after reading the disk's state, so that the driver
+    /// can choose serials above the registered ones.
     ///
-    /// With it the driver promises that no write of an earlier term or process of this node can still be
-    /// outstanding on any of its paths. The disk refuses whom it does not know, and to register is to be known: such a write
-    /// would then land in what another owner has written since.
+    /// The driver guarantees that no write from an earlier term or process of this node is
+    /// outstanding on any path. The disk refuses only unregistered nexuses, so after registration
+    /// such a write could overwrite data that another owner has written since.
     Start {
-        /// First serial of the block.
+        /// The block's first serial and length.
         serials: (u32, u32),
     },
     /// A further block of unused serials, after [`Output::NeedSerials`].
     Serials {
-        /// First and count.
+        /// The block's first serial and length.
         serials: (u32, u32),
     },
-    /// A command came back.
+    /// A command completed.
     Answer {
-        /// Which.
+        /// The command's id.
         id: CommandId,
-        /// When the driver handed it to the path.
+        /// When the driver submitted the command to the path.
         sent_at: Instant,
-        /// What it brought.
+        /// The command's result.
         exchange: Exchange,
     },
-    /// The answer to [`Output::ReadMark`]: what the superblock of the log says.
+    /// The reply to [`Output::ReadMark`], from the log's superblock.
     Mark {
-        /// Which question.
+        /// The query's id.
         id: CommandId,
         /// The mark, if there is one.
         mark: Option<ParkedMark>,
     },
-    /// The answer to [`Output::ReadEpoch`], after a power loss.
+    /// The reply to [`Output::ReadEpoch`], after a power loss.
     Epoch {
-        /// Which question.
+        /// The query's id.
         id: CommandId,
-        /// Is the epoch in the superblock still ours? Not, too, when it could not be read.
+        /// Whether the superblock still has this node's epoch. `false` if it could not be read.
         still_ours: bool,
     },
-    /// Whoever the arbiter serves is alive and wants it to go on.
+    /// The arbiter's client is alive and wants arbitration to continue.
     Fed,
-    /// A deadline of [`super::Config`]'s machine has come (a driver may also send it early).
+    /// A deadline derived from the [`super::Config`] has passed. A driver may also send this early.
     Tick,
-    /// Everything that writes, and everything that the disk cannot fence, has ended, and the parked mark has been
-    /// sent, whatever came of it: the machine stops, and stays holder for whoever reads the mark. Only an owner
-    /// ([`super::Status::Owner`]) parks: whoever reads the mark does not wait for an owner before that one.
+    /// Stops the machine, which remains the holder until a node reads the parked mark. All writers
+    /// and all work that the disk cannot fence must have stopped, and the mark must have been sent,
+    /// whatever the outcome. Only an owner ([`super::Status::Owner`]) parks, because a node that
+    /// reads the mark does not wait for earlier owners.
     Park,
-    /// The driver has heard that the disk was handed over, by whatever way nodes talk: a contender that has a log
-    /// looks for the mark now, and not at its next turn. Nothing is believed of it but the mark itself.
+    /// The driver has learnt from other nodes that the disk was handed over. A contender with a log
+    /// reads the mark now instead of at its next turn. This is a hint: only the mark itself is
+    /// trusted.
     HandedOver,
-    /// This host stood still, or its clocks were set: an owner proves again at once.
+    /// This host stalled or its clocks were set. An owner proves its ownership again immediately.
     Stalled,
-    /// Stop at an operator's word: an owner releases and unregisters (no parked mark; everything that
-    /// writes has been drained), a contender takes its registration away.
+    /// Stops at the operator's request. An owner releases and unregisters without a parked mark,
+    /// after all writers have been drained. A contender unregisters.
     Release,
-    /// A path came or went.
+    /// A path became usable or unusable.
     PathChanged {
-        /// Which.
+        /// The affected path.
         path: PathId,
-        /// Usable now.
+        /// Whether the path is now usable.
         usable: bool,
     },
 }
 
-/// What the machine tells its driver. In order; each is carried out before the next is looked at.
+/// An instruction to the driver, which must carry out each one before it handles the next.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Output {
-    /// Perform this verb on this path and bring the answer back.
+    /// Perform this verb on this path and return the response.
     Perform {
-        /// Its name, for the answer.
+        /// The id to return with the response.
         id: CommandId,
         /// The path.
         path: PathId,
         /// The verb.
         verb: Verb,
-        /// The caller's bound.
+        /// The command's timeout.
         bound: Duration,
     },
-    /// Read the parked mark from the superblock of the log (only under `Policy::has_log`), from the medium
-    /// and not from a cache: the read must begin after this output.
+    /// Read the parked mark from the superblock of the log (only under `Policy::has_log`), from the
+    /// medium and not from a cache: the read must begin after this output.
     ReadMark {
-        /// Its name, for the answer.
+        /// The id to return with the reply.
         id: CommandId,
     },
-    /// Read the epoch from the superblock of the log, likewise.
+    /// Read the epoch from the log's superblock, under the same rules as `ReadMark`.
     ReadEpoch {
-        /// Its name, for the answer.
+        /// The id to return with the reply.
         id: CommandId,
     },
-    /// Bring a further block of unused serials.
+    /// Supply another block of unused serials.
     NeedSerials,
-    /// Ownership is proved up to this point, the send time of the last clean round and the self-stop age
-    /// later: the self-stop timer is set to it. Only ever moves on. Comes before the `Held` or `Defended`
-    /// that it belongs to.
+    /// Set the self-stop timer to this time, until which ownership is proved: the send time of the
+    /// last clean round plus the self-stop age. It never decreases, and precedes the corresponding
+    /// `Held` or `Defended`.
     ProvedUntil(Instant),
-    /// Something happened that people and programs want to know.
+    /// An event for operators and programs.
     Event(Event),
 }

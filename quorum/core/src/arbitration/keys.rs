@@ -1,4 +1,4 @@
-//! The keys that this cluster registers, and where fresh ones come from.
+//! The format and allocation of this cluster's reservation keys.
 //!
 //! ```text
 //!  63     56 55                     32 31     24 23                      0
@@ -7,16 +7,16 @@
 //! +---------+-------------------------+---------+-------------------------+
 //! ```
 //!
-//! * The **magic** says that the key is an arbiter's of this kind, and keeps it from being zero.
-//! * The **cluster tag** is a checksum over the cluster's name and over the times in force: a cluster with
-//!   another name, or a node with other times, looks *foreign*, and is refused before anything is changed.
-//! * The **serial** makes every key that is ever sent different from every other, so that a REGISTER that
-//!   takes effect late cannot look like a survivor, and a holder that came back cannot look like the one
-//!   that was challenged.
+//! * The **magic** identifies the key format and makes the key non-zero.
+//! * The **cluster tag** is a checksum of the cluster's name and timing parameters. A cluster with
+//!   another name, or a node with other parameters, appears *foreign* and is refused before
+//!   anything is changed.
+//! * The **serial** makes every key unique, so that a delayed REGISTER cannot be mistaken for a key
+//!   that survived the wait, nor a restarted holder for the one that was challenged.
 //!
 //! In a cluster the three lowest bits of the serial also describe the node: see [`KeyMarks`].
 //!
-//! Invariants: a key is handed out once; a serial that would give a key seen on the disk is skipped.
+//! Invariants: each key is issued once; a serial that would give a key seen on the disk is skipped.
 
 use crate::ids::{ClusterTag, NodeNumber};
 use scsi::reservation::{Key, PersistentState};
@@ -26,12 +26,13 @@ const MAGIC: u8 = 0xA7;
 /// Serials have 24 bits, as cluster tags do.
 const BITS_24: u32 = 0x00ff_ffff;
 
-/// The bytes that a quorum log has for the name of its cluster.
+/// Size in bytes of the cluster name field in a quorum log.
 const LOG_NAME_BYTES: usize = 64;
 
-/// What the quorum log of a cluster that has an id is called: its name, a space, and the id in 32 hexadecimal digits.
+/// Returns the quorum log's name for a cluster with an id: the cluster name, a space, and the id as
+/// 32 hexadecimal digits.
 ///
-/// A name that leaves no room for the id is cut: the id alone tells clusters apart.
+/// A name that leaves no room for the id is truncated, since the id alone distinguishes clusters.
 #[must_use]
 pub fn log_name_with_id(name: &str, id: u128) -> String {
     let room = LOG_NAME_BYTES - 1 - 32;
@@ -39,19 +40,19 @@ pub fn log_name_with_id(name: &str, id: u128) -> String {
     format!("{name} {id:032x}")
 }
 
-/// The parts of a key of this kind of arbiter.
+/// The fields of an arbiter's key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct KeyParts {
-    /// Whose.
+    /// The cluster that the key belongs to.
     pub cluster: ClusterTag,
-    /// Which node's.
+    /// The node that the key belongs to.
     pub node: NodeNumber,
-    /// Which of the node's; 24 bits.
+    /// The node's 24-bit serial number for this key.
     pub serial: u32,
 }
 
 impl KeyParts {
-    /// The parts of this key; `None` when it is not of this kind.
+    /// Decodes a key, or returns `None` if it has another format.
     #[must_use]
     pub fn decode(key: Key) -> Option<Self> {
         let [magic, c2, c1, c0, node, s2, s1, s0] = key.get().to_be_bytes();
@@ -62,19 +63,21 @@ impl KeyParts {
         })
     }
 
-    /// Does it say that a network has led to its node for some seconds? Only nodes that were told so say it.
+    /// Returns whether the key's node has been reachable over a network for a few seconds. Only
+    /// nodes whose driver reports reachability set this mark deliberately.
     #[must_use]
     pub const fn is_reached(self) -> bool {
         self.serial % 2 == 1
     }
 
-    /// The marks in the serial. Below protocol level 2 only [`KeyMarks::is_reached`] has a meaning.
+    /// Returns the marks in the serial. Below protocol level 2 only [`KeyMarks::is_reached`] is
+    /// meaningful.
     #[must_use]
     pub const fn marks(self) -> KeyMarks {
         KeyMarks(self.serial.to_be_bytes()[3] & KeyMarks::IN_SERIAL)
     }
 
-    /// The key; the serial's higher bits are dropped.
+    /// Encodes the key, truncating the serial to 24 bits.
     #[must_use]
     pub fn encode(self) -> Key {
         let [_, c2, c1, c0] = self.cluster.bits().to_be_bytes();
@@ -87,7 +90,7 @@ impl KeyParts {
     }
 }
 
-/// What a challenger's key says about its node, so that an owner can give way to a better one.
+/// Flags in a challenger's key that describe its node, so that an owner can yield to a better one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct KeyMarks(u8);
 
@@ -96,7 +99,7 @@ impl KeyMarks {
     const MAJORITY: u8 = 2;
     const WORK: u8 = 4;
     const IN_SERIAL: u8 = Self::REACHED | Self::MAJORITY | Self::WORK;
-    /// Not part of a key: all nodes of the cluster describe their sides.
+    /// Set if all nodes describe their side of a partition in their keys. Not stored in the key.
     const HAS_SIDES: u8 = 8;
 
     /// The marks of a node below protocol level 2.
@@ -113,19 +116,19 @@ impl KeyMarks {
         Self(self.0 | Self::HAS_SIDES | work | majority)
     }
 
-    /// Whether a network has led to the node for some seconds.
+    /// Returns whether the node has been reachable over a network for a few seconds.
     #[must_use]
     pub const fn is_reached(self) -> bool {
         self.0 & Self::REACHED != 0
     }
 
-    /// Whether the node's side may run a group.
+    /// Returns whether the node's partition may run a group.
     #[must_use]
     pub const fn can_work(self) -> bool {
         self.0 & Self::WORK != 0
     }
 
-    /// Whether the node's side may run a group and has more than half of all nodes.
+    /// Returns whether the node's partition may run a group and has more than half of all nodes.
     #[must_use]
     pub const fn has_majority(self) -> bool {
         self.0 & Self::MAJORITY != 0
@@ -154,19 +157,19 @@ impl KeyMarks {
     }
 }
 
-/// What a key means to this node.
+/// The owner of a key, relative to this node.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum KeyOwner {
-    /// This node number, this cluster: an earlier process or term of ours, or a node with our number.
+    /// Same cluster and node number: an earlier process or term of this node, or a duplicate node.
     OwnNode,
     /// Another node of this cluster.
     Peer(NodeNumber),
-    /// Another cluster, other times, or no arbiter of this kind.
+    /// Another cluster, different timing parameters, or another key format.
     Foreign,
 }
 
 impl KeyOwner {
-    /// Whose key it is, as seen by `node` of `cluster`.
+    /// Classifies `key` from the perspective of `node` in `cluster`.
     #[must_use]
     pub fn of(key: Key, cluster: ClusterTag, node: NodeNumber) -> Self {
         match KeyParts::decode(key) {
@@ -178,8 +181,8 @@ impl KeyOwner {
     }
 }
 
-/// How few unused serials are left when more are asked for: what one registration of many paths, after
-/// a few refusals, may use up before the answer comes.
+/// More serials are requested when fewer than this remain. Enough to register many paths, with a
+/// few refusals, before the new block arrives.
 const LOW_WATER: u32 = 64;
 
 /// The unused serials of this node.
@@ -187,7 +190,7 @@ const LOW_WATER: u32 = 64;
 pub(super) struct Serials {
     next: u32,
     left: u32,
-    /// More were asked for, and have not come.
+    /// Whether a request for more serials is outstanding.
     asked: bool,
     /// A serial is handed out only if it agrees with `marks` in these bits.
     mask: u8,
@@ -195,7 +198,7 @@ pub(super) struct Serials {
 }
 
 impl Serials {
-    /// Replaces what is left by a block of unused serials.
+    /// Replaces the remaining serials with a new block.
     pub(super) fn refill(&mut self, first: u32, count: u32) {
         *self = Self {
             next: first,
@@ -205,12 +208,12 @@ impl Serials {
         };
     }
 
-    /// From now on keys say whether a network leads here.
+    /// Makes future keys indicate whether this node is reachable over a network.
     pub(super) const fn say(&mut self, is_reached: bool) {
         (self.mask, self.marks) = (KeyMarks::REACHED, KeyMarks::new(is_reached));
     }
 
-    /// From now on keys carry all these marks.
+    /// Makes future keys carry all these marks.
     pub(super) const fn set_marks(&mut self, marks: KeyMarks) {
         (self.mask, self.marks) = (KeyMarks::IN_SERIAL, marks);
     }
@@ -219,8 +222,8 @@ impl Serials {
         self.marks
     }
 
-    /// A key that was never handed out and is not among those `seen` on the disk; `None` when the block
-    /// is used up.
+    /// Returns a key that was never issued and is not `seen` on the disk, or `None` if the block is
+    /// exhausted.
     pub(super) fn take(
         &mut self,
         cluster: ClusterTag,
@@ -246,7 +249,7 @@ impl Serials {
         None
     }
 
-    /// Should more be asked for now? True once for each refill.
+    /// Returns whether to request more serials now. Returns `true` once per refill.
     pub(super) fn should_ask(&mut self) -> bool {
         let ask = self.left < LOW_WATER && !self.asked;
         self.asked |= ask;

@@ -1,24 +1,31 @@
-//! Who may own the quorum disk: the machines, and what goes into them and comes out.
+//! The state machines that decide which node owns the quorum disk, and their inputs and outputs.
 //!
-//! | question | answer |
+//! | topic | module |
 //! |---|---|
-//! | what a challenger does | `persistent::challenge`, `spc2::contention` |
+//! | challenging | `persistent::challenge`, `spc2::contention` |
 //! | when a take is a win | `persistent::win`, `spc2::win` |
-//! | what a defender does, on a reset too | `persistent::defence`, `spc2::defence` |
-//! | what "I hold it" means | `persistent::verdict` |
-//! | how old ownership may be | `tenure`, with [`crate::times`] |
-//! | what happens when the disk loses power | `persistent::power_loss` |
-//! | what a loser, a refused and a released node leave behind | `persistent::leave` |
-//! | which conditions keep all that, and which script and which checker notices each | [`Guard`], `tests/arbitration/guards.rs`, `quorum/sim/tests/guards.rs` |
+//! | defending, including after a reset | `persistent::defence`, `spc2::defence` |
+//! | whether this node holds the disk | `persistent::verdict` |
+//! | the maximum age of a proof of ownership | `term`, with [`crate::times`] |
+//! | power loss of the disk | `persistent::power_loss` |
+//! | cleanup after a loss, refusal or release | `persistent::leave` |
 //!
-//! Every behaviour is a script under `testscripts/arbitration`, named after what happens; those that replay a
-//! counterexample of the model of the first design say which trace it was. The checkers of
-//! `tests/arbitration` run over them and over random schedules.
+//! [`Guard`] lists the safety conditions. `tests/arbitration/guards.rs` and
+//! `quorum/sim/tests/guards.rs` show which script and which checker covers each.
 //!
-//! What a driver owes: to answer each [`Output::Perform`] once, within its bound; to send [`Input::Start`]
-//! only when no write of an earlier life of this node is under way; to send [`Input::Fed`] while whoever it
-//! serves is alive, also before it owns the disk; to stop everything that writes when the point of the last
-//! [`Output::ProvedUntil`] has come, without asking the machine; and to let nothing write before `Held`.
+//! Every behaviour has a script in `testscripts/arbitration`, named after its scenario. A script
+//! that replays a counterexample from the model of the first design names the trace. The checkers
+//! in `tests/arbitration` run on these scripts and on random schedules.
+//!
+//! A driver must:
+//!
+//! * reply to each [`Output::Perform`] exactly once, within its timeout;
+//! * send [`Input::Start`] only when no write from an earlier incarnation of this node is in
+//!   flight;
+//! * send [`Input::Fed`] while its client is alive, even before it owns the disk;
+//! * stop all writers at the time in the last [`Output::ProvedUntil`], without consulting the
+//!   machine;
+//! * allow no write before `Held`.
 
 mod config;
 mod dispatch;
@@ -45,10 +52,10 @@ use crate::Instant;
 use persistent::Persistent;
 use spc2::Spc2;
 
-/// An arbitration machine of either protocol.
+/// An arbitration machine for either protocol.
 ///
-/// Its state is a value: it can be cloned, compared and hashed, and [`Self::normalized`] moves its clock
-/// to one fixed point, so that a model checker can close its world.
+/// Its state can be cloned, compared and hashed, and [`Self::normalized`] moves its clock to a
+/// fixed time, so that a model checker has a finite state space.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Arbitration(Machine);
 
@@ -58,30 +65,30 @@ enum Machine {
     Spc2(Box<Spc2>),
 }
 
-/// Where a machine stands, in one word.
+/// A summary of a machine's state.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Status {
-    /// Not begun.
+    /// Not started.
     Idle,
-    /// Looking, registering, waiting, taking, or waiting for its turn.
+    /// Probing, registering, waiting, taking, or waiting for its turn.
     Contending,
-    /// The disk refuses everybody else.
+    /// The disk refuses all other nodes.
     Held,
-    /// Whatever the disk cannot fence may run.
+    /// Work that the disk cannot fence may run.
     Owner,
-    /// An owner that lost its reservation in a power loss, and takes it again.
+    /// The owner lost its reservation in a power loss and is taking it again.
     Retaking,
-    /// Taking away what is its own.
+    /// Removing this node's reservation and registrations.
     Leaving,
-    /// Standing still for good.
+    /// Stopped permanently.
     Stopped(Stopped),
 }
 
 impl Arbitration {
-    /// A machine that has not begun.
+    /// Creates an idle machine.
     ///
     /// # Panics
-    /// When `config` has no path.
+    /// If `config` has no path.
     #[must_use]
     pub fn new(config: Config) -> Self {
         Self(match config.mode {
@@ -90,7 +97,7 @@ impl Arbitration {
         })
     }
 
-    /// One change; then drain [`Self::poll_output`].
+    /// Handles one input. Drain [`Self::poll_output`] afterwards.
     pub fn handle(&mut self, now: Instant, input: Input) {
         match &mut self.0 {
             Machine::Persistent(machine) => machine.handle(now, input),
@@ -98,9 +105,11 @@ impl Arbitration {
         }
     }
 
-    /// The host's kernel tells that a command has met the attention of a reset of this disk, whoever sent that command. Then drain
-    /// [`Self::poll_output`]. In SCSI-2 mode an owner reserves the disk again at once, and counts how long it may have been open;
-    /// persistent reservations survive a reset.
+    /// Handles the kernel's notice that any command on this host got a reset attention from this
+    /// disk. Drain [`Self::poll_output`] afterwards.
+    ///
+    /// In SCSI-2 mode an owner reserves the disk again immediately and measures how long it may
+    /// have been unreserved. Persistent reservations survive a reset.
     pub fn disk_was_reset(&mut self, now: Instant) {
         match &mut self.0 {
             Machine::Persistent(_) => {}
@@ -108,8 +117,9 @@ impl Arbitration {
         }
     }
 
-    /// Until [`Self::may_take`] this machine only stands in line: it registers, and takes nothing. Whoever owns the disk removes its
-    /// key. So a key that is still there later tells since when nobody does. It is told so before its start; SCSI-2 has no line.
+    /// Makes the machine register but not take the disk until [`Self::may_take`] is called. An
+    /// owner removes the key, so a key that survives shows how long the disk has been undefended.
+    /// Call this before starting. It has no effect in SCSI-2 mode.
     pub const fn stand_in_line(&mut self) {
         match &mut self.0 {
             Machine::Persistent(machine) => machine.stand_in_line(),
@@ -117,7 +127,8 @@ impl Arbitration {
         }
     }
 
-    /// Whoever stands in line contends from now on like any other. Then drain [`Self::poll_output`].
+    /// Lets a machine contend normally after `stand_in_line`. Drain [`Self::poll_output`]
+    /// afterwards.
     pub fn may_take(&mut self, now: Instant) {
         match &mut self.0 {
             Machine::Persistent(machine) => machine.may_take(now),
@@ -125,8 +136,9 @@ impl Arbitration {
         }
     }
 
-    /// For one disk of several: before each take this machine reports that it [is ready](Event::is_ready), and waits for a
-    /// [permit](Self::permit). Call it before the start. SCSI-2 has one disk.
+    /// Makes the machine report that it [is ready](Event::is_ready) and wait for a
+    /// [permit](Self::permit) before each take, as needed for one disk of several. Call this before
+    /// starting. It has no effect in SCSI-2 mode, which uses a single disk.
     pub const fn ask_first(&mut self) {
         match &mut self.0 {
             Machine::Persistent(machine) => machine.ask_first(),
@@ -134,7 +146,7 @@ impl Arbitration {
         }
     }
 
-    /// A machine that is ready may take the disk. Then drain [`Self::poll_output`].
+    /// Allows a ready machine to take the disk. Drain [`Self::poll_output`] afterwards.
     pub fn permit(&mut self, now: Instant) {
         match &mut self.0 {
             Machine::Persistent(machine) => machine.permit(now),
@@ -142,7 +154,8 @@ impl Arbitration {
         }
     }
 
-    /// From now on the keys of this node say whether a network leads to it: [`KeyParts::is_reached`]. SCSI-2 has no keys.
+    /// Makes this node's future keys indicate whether it is reachable over a network: see
+    /// [`KeyParts::is_reached`]. SCSI-2 has no keys.
     pub const fn is_reached(&mut self, is_reached: bool) {
         match &mut self.0 {
             Machine::Persistent(machine) => machine.is_reached(is_reached),
@@ -150,8 +163,8 @@ impl Arbitration {
         }
     }
 
-    /// From now on the keys of this node carry these marks. [`Self::next_deadline`] may be earlier
-    /// afterwards. SCSI-2 has no keys.
+    /// Sets the marks of this node's future keys, which may move [`Self::next_deadline`] earlier.
+    /// SCSI-2 has no keys.
     pub fn set_marks(&mut self, marks: KeyMarks) {
         match &mut self.0 {
             Machine::Persistent(machine) => machine.set_marks(marks),
@@ -159,7 +172,8 @@ impl Arbitration {
         }
     }
 
-    /// Whoever it serves was well then. The same as [`Input::Fed`] at that moment, for a driver that does not wake for it.
+    /// Records that the client was alive at `at`. Equivalent to [`Input::Fed`] at that time, for a
+    /// driver that does not wake up for each feed.
     pub fn fed(&mut self, at: Instant) {
         match &mut self.0 {
             Machine::Persistent(machine) => machine.fed(at),
@@ -167,7 +181,7 @@ impl Arbitration {
         }
     }
 
-    /// What is to be done next; `None` when all is.
+    /// Returns the next output, or `None` if there is none.
     pub fn poll_output(&mut self) -> Option<Output> {
         match &mut self.0 {
             Machine::Persistent(machine) => machine.poll_output(),
@@ -175,7 +189,7 @@ impl Arbitration {
         }
     }
 
-    /// When [`Input::Tick`] is due, if nothing else comes before.
+    /// Returns when [`Input::Tick`] is due, unless another input arrives first.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
         match &self.0 {
@@ -184,7 +198,7 @@ impl Arbitration {
         }
     }
 
-    /// Where it stands.
+    /// Returns a summary of the machine's state.
     #[must_use]
     pub fn status(&self) -> Status {
         match &self.0 {
@@ -193,7 +207,7 @@ impl Arbitration {
         }
     }
 
-    /// Where exactly it stands.
+    /// Returns the machine's exact stage.
     #[must_use]
     pub fn stage(&self) -> Stage {
         match &self.0 {
@@ -202,7 +216,7 @@ impl Arbitration {
         }
     }
 
-    /// What the present term knows of the owners before it; none while there is no term.
+    /// Returns what the current term knows about previous owners, or `None` outside a term.
     #[must_use]
     pub fn succession(&self) -> Option<Succession> {
         match &self.0 {
@@ -211,8 +225,8 @@ impl Arbitration {
         }
     }
 
-    /// The same machine under other guards: what it would do next without one of them is how a simulation
-    /// finds out whether that one was needed.
+    /// Returns a clone with different guards. A simulation compares its behaviour to find out
+    /// whether a guard was needed.
     #[doc(hidden)]
     #[must_use]
     pub fn with_guards(&self, guards: Guards) -> Self {
@@ -224,9 +238,10 @@ impl Arbitration {
         machine
     }
 
-    /// The same machine on a clock that shows [`Self::NORMAL_NOW`], with the commands that are out
-    /// numbered from 1; the pairs are their old and new ids. Two machines that would act alike from now on
-    /// are equal after it, but for the serials of their keys. All outputs must have been drained.
+    /// Returns a clone whose clock is at [`Self::NORMAL_NOW`] and whose outstanding commands are
+    /// renumbered from 1, with the pairs of old and new ids. Machines that would behave identically
+    /// are equal after normalisation, except for their key serials. All outputs must have been
+    /// drained.
     #[must_use]
     pub fn normalized(&self) -> (Self, Vec<(CommandId, CommandId)>) {
         match &self.0 {
@@ -241,6 +256,6 @@ impl Arbitration {
         }
     }
 
-    /// What the clock of a normalised machine shows.
+    /// The current time of a normalised machine.
     pub const NORMAL_NOW: Instant = dispatch::NORMAL_NOW;
 }

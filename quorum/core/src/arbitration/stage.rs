@@ -1,5 +1,5 @@
-//! Where exactly a machine stands, finer than [`super::Status`]: so that a simulation can count which
-//! transitions it has taken, and a person who debugs sees what is waited for.
+//! A finer-grained state than [`super::Status`]. Simulations use it to count transitions, and it
+//! shows what a machine is waiting for during debugging.
 
 use super::Stopped;
 use std::fmt;
@@ -11,10 +11,10 @@ macro_rules! stages {
         pub enum Stage { $($(#[doc = $doc])* $name,)* }
 
         impl Stage {
-            /// All of them, in order.
+            /// All stages, in order.
             pub const ALL: &'static [Self] = &[$(Self::$name,)*];
 
-            /// The name, as it stands in the code.
+            /// Returns the variant's name.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$name => stringify!($name),)* }
@@ -24,47 +24,47 @@ macro_rules! stages {
 }
 
 stages! {
-    /// Not begun.
+    /// Not started.
     Idle,
-    /// Looks at what the disk can, and who is there.
+    /// Reading the disk's capabilities and registrations.
     Probing,
-    /// Puts a fresh key on every path.
+    /// Registering a fresh key on every path.
     Registering,
-    /// Reads PTPL_A back.
+    /// Reading PTPL_A back.
     CheckingAptpl,
-    /// Notes the holder.
+    /// Noting the holder.
     Noting,
-    /// Waits, and reads the parked mark meanwhile.
+    /// Reading the parked mark during the wait.
     ReadingMark,
-    /// SCSI-2: the first TEST UNIT READY is out.
+    /// SCSI-2: the first TEST UNIT READY is outstanding.
     Trying,
-    /// SCSI-2: the LUN reset that challenges is out.
+    /// SCSI-2: the challenge's LUN reset is outstanding.
     Resetting,
-    /// SCSI-2: drains the attention of its own reset.
+    /// SCSI-2: draining the attention caused by this node's reset.
     Draining,
-    /// The challenge wait runs.
+    /// In the challenge wait.
     Waiting,
-    /// SCSI-2: a poll is out.
+    /// SCSI-2: a poll is outstanding.
     Polling,
-    /// The look after the wait.
+    /// Checking the disk after the wait.
     Looking,
-    /// PREEMPT or RESERVE is out.
+    /// PREEMPT or RESERVE is outstanding.
     Taking,
-    /// Won, and what stands between that and the first clean round.
+    /// Between a successful take and the first clean round.
     Winning,
-    /// The disk refuses everybody else; settling.
+    /// The disk refuses all other nodes, and the settle time is running.
     Held,
-    /// Whatever the disk cannot fence may run.
+    /// Work that the disk cannot fence may run.
     Owner,
-    /// Lost the reservation in a power loss: registers again.
+    /// Registering again after losing the reservation in a power loss.
     RetakeRegistering,
-    /// Has registered again: reserves, barrier, epoch.
+    /// Registered again: reserving, sending the barrier and checking the epoch.
     Retaking,
-    /// Takes away what is its own.
+    /// Removing this node's reservation and registrations.
     Leaving,
-    /// Waits for its turn to contend again.
+    /// Waiting to contend again.
     Resting,
-    /// Stopped: another holds the disk.
+    /// Stopped: another node holds the disk.
     NotTaken,
     /// Stopped: refused.
     Refused,
@@ -74,9 +74,9 @@ stages! {
     SelfStopped,
     /// Stopped: handed over.
     Parked,
-    /// Stopped: gave the disk back.
+    /// Stopped: released the disk.
     Released,
-    /// Stopped: was contending and was told to end.
+    /// Stopped on request while contending.
     Withdrawn,
 }
 
@@ -93,7 +93,7 @@ impl Stage {
         }
     }
 
-    /// Stands still for good?
+    /// Returns whether the machine has stopped permanently.
     #[must_use]
     pub const fn is_final(self) -> bool {
         matches!(

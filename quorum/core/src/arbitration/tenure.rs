@@ -1,4 +1,4 @@
-//! The clock of an owner: how old its proof is, when the next round starts, when it may be `Owner`.
+//! The timers of a term of ownership: the age of the proof, the next round, and the settle time.
 //!
 //! ```text
 //!  proved_at            + d        + d       ...        + s
@@ -8,8 +8,8 @@
 //!      Held ---- settle g ---- Owner
 //! ```
 //!
-//! Invariants: the proof is the *send* time of the last completed clean round and only moves on; rounds
-//! start on a fixed grid, so that one late round does not delay the next.
+//! Invariants: the proof is the *send* time of the last completed clean round and never decreases;
+//! rounds start on a fixed schedule, so that one late round does not delay the next.
 
 use super::dispatch::{Dispatch, NORMAL_NOW, normal};
 use super::guards::Guard;
@@ -26,23 +26,28 @@ pub(super) struct Tenure {
     pub(super) succession: Succession,
 }
 
-/// What a term knows of the owners before it: how long others may go by what those have proved.
+/// What a term knows about previous owners. It bounds how long other nodes may rely on their
+/// proofs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub struct Succession {
-    /// No earlier owner has sent a clean round after this moment that completed, nor will any: whoever goes by its word for
-    /// a while after such a round has stopped when that while is over, counted from here.
+    /// The latest send time of any clean round that an earlier owner has completed or will
+    /// complete. A right that lasts for some period after such a round has expired once that period
+    /// has passed since this time.
     ///
-    /// It is when REGISTER was answered, if a whole challenge wait followed; when the parked mark was read; or else when
-    /// the first clean round was answered. In SCSI-2 mode, where a reset opens the disk to whoever is faster, it moves on with each
-    /// clean round until [`Event::Owner`].
+    /// It is the time of the REGISTER response if a full challenge wait followed, the time at which
+    /// the parked mark was read, or else the time of the first clean round's response. In SCSI-2
+    /// mode, where the fastest node gets the disk after a reset, it advances with each clean round
+    /// until [`Event::Owner`].
     pub earlier_owner_until: Instant,
-    /// The owner before had parked: it had ended all that it ran, and so had every one before it.
+    /// Whether the previous owner parked, which means that it and all earlier owners have stopped
+    /// their work.
     pub handed_over: bool,
 }
 
 impl Succession {
-    /// A term whose only proof that no other goes on is its own clean round, answered now.
+    /// Returns the succession of a term whose only evidence that earlier terms have ended is its
+    /// own clean round, completed at `now`.
     const fn proved_now(now: Instant) -> Self {
         Self {
             earlier_owner_until: now,
@@ -50,35 +55,36 @@ impl Succession {
         }
     }
 
-    /// Nothing is decided by it, so that machines that differ in it alone act alike.
+    /// Resets the time, which affects no decision, so that machines that behave identically compare
+    /// equal.
     pub(super) const fn normalize(&mut self) {
         self.earlier_owner_until = NORMAL_NOW;
     }
 }
 
-/// What is known of the owner before.
+/// What is known about the previous owner.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Before {
-    /// Nothing could be sent to clear its writes: the log may be read only after the settle time.
+    /// No barrier could abort its writes, so the log may be read only after the settle time.
     MayStillWrite,
-    /// The disk refuses it; what the disk cannot fence may run until the settle time is over.
+    /// The disk refuses its writes, but its unfenced work may run until the settle time is over.
     MayStillRun,
-    /// It said that it had ended, and so had all before it: there is nothing to wait for.
+    /// It reported that it and all earlier owners have stopped, so no wait is needed.
     HasEnded,
 }
 
-/// Between the first clean round and `Owner`.
+/// The state between the first clean round and `Owner`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Settling {
     until: Instant,
-    /// The log may be read already; else the settle time stands in for the barrier.
+    /// Whether the log may already be read. If not, the settle time replaces the barrier.
     held: bool,
-    /// Its end has come, and a round was asked for that ends it.
+    /// Whether the settle time has elapsed and the round that completes settling was requested.
     over: bool,
 }
 
 impl Tenure {
-    /// A tenure that begins with this clean round.
+    /// Starts a term with this clean round.
     pub(super) fn begin(
         dispatch: &mut Dispatch,
         key: Option<Key>,
@@ -112,14 +118,15 @@ impl Tenure {
         }
     }
 
-    /// Under SCSI-2 another may have held the disk since the last clean round, until the settle time is over.
+    /// Advances the succession time while settling. Under SCSI-2 another node may have held the
+    /// disk since the last clean round.
     pub(super) fn others_may_have_held(&mut self, dispatch: &Dispatch) {
         if self.settling.is_some() {
             self.succession = Succession::proved_now(dispatch.now);
         }
     }
 
-    /// One more clean round.
+    /// Records a clean round.
     pub(super) fn prove(&mut self, dispatch: &mut Dispatch, sent_at: Instant, replied_at: Instant) {
         let proved_at = proof(dispatch, sent_at, replied_at);
         if proved_at > self.proved_at {
@@ -135,7 +142,7 @@ impl Tenure {
         dispatch.now.saturating_since(self.proved_at)
     }
 
-    /// Has the self-stop age been reached?
+    /// Returns whether the self-stop age has been reached.
     pub(super) fn is_over(&self, dispatch: &Dispatch) -> bool {
         dispatch.stands(Guard::SelfStop) && dispatch.now >= self.stops_at(dispatch)
     }
@@ -144,7 +151,7 @@ impl Tenure {
         self.proved_at + dispatch.config.times.self_stop
     }
 
-    /// Tells `Owner` when the settle time is over.
+    /// Emits `Owner` if the settle time is over.
     pub(super) fn settle(&mut self, dispatch: &mut Dispatch, key: Option<Key>) {
         let Some(settling) = &self.settling else {
             return;
@@ -166,7 +173,8 @@ impl Tenure {
         self.next_round_at
     }
 
-    /// Has the settle time just come to its end, so that a round is due that ends it? True once.
+    /// Returns `true` once when the settle time has elapsed, to trigger the round that completes
+    /// settling.
     pub(super) fn settling_is_over(&mut self, dispatch: &Dispatch) -> bool {
         let Some(settling) = &mut self.settling else {
             return false;
@@ -176,7 +184,8 @@ impl Tenure {
         comes
     }
 
-    /// Has the settle time come to its end that stood in for the barrier, so that nobody has been told `Held` yet?
+    /// Returns whether a settle time that replaced the barrier has elapsed, with `Held` not yet
+    /// emitted.
     pub(super) fn has_settled_unheld(&mut self, dispatch: &Dispatch) -> bool {
         let Some(settling) = &mut self.settling else {
             return false;
@@ -186,8 +195,8 @@ impl Tenure {
         ends
     }
 
-    /// The disk has been open, and again only the settle time stands in for the barrier: where nobody has been told `Held`
-    /// yet, it begins anew.
+    /// Restarts the settle time, unless `Held` was already emitted. Used when the disk was
+    /// unreserved and the settle time is again the only barrier.
     pub(super) fn settle_anew(&mut self, dispatch: &Dispatch) {
         if let Some(settling) = &mut self.settling
             && !settling.held
@@ -197,7 +206,7 @@ impl Tenure {
         }
     }
 
-    /// Tells `Owner` when this clean round was sent after the settle time.
+    /// Emits `Owner` if this clean round was sent after the settle time.
     pub(super) fn settle_by_round(
         &mut self,
         dispatch: &mut Dispatch,
@@ -217,7 +226,7 @@ impl Tenure {
         self.settling.is_none()
     }
 
-    /// Is it time for a round? Moves the grid on when it is.
+    /// Returns whether a round is due, and advances the schedule if so.
     pub(super) fn round_is_due(&mut self, dispatch: &mut Dispatch) -> bool {
         if dispatch.now < self.next_round_at {
             return false;
@@ -233,7 +242,7 @@ impl Tenure {
         true
     }
 
-    /// Is the owner fed, so that it may defend?
+    /// Returns whether the owner was fed recently enough to defend.
     pub(super) fn may_defend(dispatch: &Dispatch, fed_at: Instant) -> bool {
         !dispatch.stands(Guard::FedToDefend)
             || dispatch.now.saturating_since(fed_at) <= dispatch.config.times.self_stop
@@ -247,7 +256,7 @@ impl Tenure {
             .min(settled_at.unwrap_or(self.next_round_at))
     }
 
-    /// When it must stop, for a tenure that is not being defended.
+    /// Returns the self-stop time of a term that is not being defended.
     pub(super) fn end(&self, dispatch: &Dispatch) -> Instant {
         self.stops_at(dispatch)
     }
@@ -262,7 +271,8 @@ impl Tenure {
     }
 }
 
-/// From when on a clean round proves: its send, for by the time of its reply others may have acted.
+/// Returns the time at which a clean round proves ownership. That is its send time, because other
+/// nodes may have acted before the reply arrived.
 fn proof(dispatch: &Dispatch, sent_at: Instant, replied_at: Instant) -> Instant {
     if dispatch.stands(Guard::ProofIsSendTime) {
         sent_at
@@ -271,7 +281,7 @@ fn proof(dispatch: &Dispatch, sent_at: Instant, replied_at: Instant) -> Instant 
     }
 }
 
-/// Is a reply to what was sent then too old to prove anything?
+/// Returns whether the reply to a command sent at `sent_at` is too old to prove anything.
 pub(super) fn is_stale(dispatch: &Dispatch, sent_at: Instant) -> bool {
     dispatch.stands(Guard::StaleReplyIsVoid)
         && dispatch.now.saturating_since(sent_at) >= dispatch.config.times.self_stop

@@ -1,4 +1,4 @@
-//! The database by its keys: `qctl config`.
+//! Changes to individual database keys: `qctl config`.
 
 use super::code;
 use super::judge::{Judge, Judged, refuse};
@@ -34,7 +34,7 @@ impl Judge<'_> {
         Ok(edit.into_effects())
     }
 
-    /// The field of this key, if people may set it and its object exists.
+    /// Returns the key's field if operators may set it and its object exists.
     fn open_field(&self, key: &Key) -> Judged<Field> {
         let Some(field) = form_of(key.as_str()) else {
             let text = format!(
@@ -58,7 +58,7 @@ impl Judge<'_> {
         })
     }
 
-    /// What people have configured, from an export of this cluster or another one.
+    /// Imports operator-defined configuration from an export of this or another cluster.
     pub(super) fn import(&self, entries: &[(String, Value)]) -> Judged {
         let mut edit = self.edit();
         for (key, value) in entries {
@@ -86,7 +86,7 @@ fn parse(key: &str) -> Judged<Key> {
         .map_err(|why| refuse(code::USAGE, format!("{key:?} is not a valid key: {why}")))
 }
 
-/// The value as its key wants it. A text may be what somebody typed.
+/// Converts the value to the key's type. Text is parsed as user input.
 fn fit(key: &Key, field: Field, value: &Value) -> Result<Value, Refusal> {
     let fitting = match value.text() {
         Some(typed) => field.form.parse(typed),

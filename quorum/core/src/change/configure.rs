@@ -1,7 +1,8 @@
 //! One step of `qctl config apply`: several objects get a new configuration in one transaction.
 //!
-//! Each revision carries a digest of the configuration that it was planned from. The state of an object is no part of that digest, so
-//! a failover between the plan and its step refuses nothing, and another operator's change does.
+//! Each revision carries a digest of the configuration that it was planned from. The digest
+//! excludes the object's state, so a failover after planning does not invalidate the step, but
+//! another operator's change does.
 
 use super::code;
 use super::judge::{Judge, Judged, new_name, refuse};
@@ -10,28 +11,30 @@ use crate::views::{By, form_of};
 use crate::wire;
 use minicbor::{Decode, Encode};
 
-/// What changes in the configuration of one object.
+/// The changes to one object's configuration.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Revision {
-    /// The key of the object, such as `groups/web`. Each key of an application is an object of its own.
+    /// The key of the object, such as `groups/web`. Each key of an application is an object of its
+    /// own.
     #[n(0)]
     pub object: String,
     /// The [`digest`] of the object when the plan was made.
     #[n(1)]
     pub seen: u32,
-    /// Whole keys with their new values. No value removes a setting, a resource or the object itself.
+    /// Full keys with their new values. `None` removes a setting, a resource or the object itself.
     #[n(2)]
     pub changes: Vec<(String, Option<Value>)>,
 }
 
 impl Revision {
-    /// The name of its object, if that is a group.
+    /// Returns the object's name if it is a group.
     #[must_use]
     pub fn group(&self) -> Option<&str> {
         self.object.strip_prefix("groups/")
     }
 
-    /// Its changes as effects, unchecked: to look at the result, never to write it.
+    /// Returns the changes as unvalidated effects. Use them only to preview the result, never to
+    /// write it.
     pub fn effects(&self) -> impl Iterator<Item = Effect> {
         self.changes.iter().filter_map(|(key, value)| {
             let key = key.parse().ok()?;
@@ -47,13 +50,13 @@ impl Revision {
     }
 }
 
-/// Is this key configuration, as opposed to state?
+/// Returns whether the key is configuration, as opposed to state.
 #[must_use]
 pub fn is_configuration(key: &str) -> bool {
     Key::is_an_applications(key) || form_of(key).is_some_and(|field| field.by != By::Cluster)
 }
 
-/// The configuration of one object, by whole keys.
+/// Returns the configuration of one object, with full keys.
 #[must_use]
 pub fn configured<'a>(database: &'a Database, object: &'a str) -> Vec<(&'a Key, &'a Value)> {
     if Key::is_an_applications(object) {
@@ -65,7 +68,7 @@ pub fn configured<'a>(database: &'a Database, object: &'a str) -> Vec<(&'a Key, 
         .collect()
 }
 
-/// A checksum of the configuration of one object.
+/// Returns a checksum of one object's configuration.
 #[must_use]
 pub fn digest(database: &Database, object: &str) -> u32 {
     crc32fast::hash(&wire::to_bytes(&configured(database, object)))
@@ -74,7 +77,8 @@ pub fn digest(database: &Database, object: &str) -> u32 {
 impl Judge<'_> {
     pub(super) fn configure(&self, revisions: &[Revision]) -> Judged {
         let mut effects = Vec::new();
-        // The removal of a group edits the lists of others, so each revision is judged after those before it.
+        // Removing a group edits other groups' lists, so each revision is validated with the
+        // earlier ones applied.
         let mut database = self.database.picture();
         for revision in revisions {
             let more = Judge::new(&database, self.seen, self.position).revise(revision)?;

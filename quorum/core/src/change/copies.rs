@@ -1,4 +1,4 @@
-//! Changes to the record of a replicated group, and the changes that would make that record wrong.
+//! Updates a replicated group's record of copies, and refuses changes that would invalidate it.
 
 use super::code;
 use super::judge::{Judge, Judged, names, refuse};
@@ -9,12 +9,12 @@ use crate::level::Level;
 use crate::views::{Copies, Edit, Failure, Group, Object, Quorum, Replication, Resource, Views};
 use std::collections::BTreeSet;
 
-/// The parameters that say where a copy is. With other values the record would be about other data.
+/// The parameters that locate a copy. Changing them would make the record describe other data.
 const PLACES: [&str; 4] = ["volume", "minor", "resource", "data"];
 
 impl Judge<'_> {
-    /// The node that has the group names the current copies. Every request gets an entry of its own,
-    /// even for the same set, because that makes all earlier requests void.
+    /// Records the current copies, as reported by the group's node. Every request gets its own log
+    /// entry, even for an unchanged set, because that invalidates all earlier requests.
     pub(super) fn record_copies(
         &self,
         name: &str,
@@ -60,7 +60,7 @@ impl Judge<'_> {
         Ok(edit.into_effects())
     }
 
-    /// An operator makes one copy the only current one, and starts the group there.
+    /// Makes the operator's chosen copy the only current one, and starts the group on its node.
     pub(super) fn start_from(&self, name: &str, node: &str, yes: bool, at_ms: u64) -> Judged {
         let group = self.group_with_copy_on(name, node)?;
         let refused = |text: String| Err(refuse(code::REFUSED, text));
@@ -86,7 +86,7 @@ impl Judge<'_> {
         Ok(self.choose_copy(effects, group, node, &["accepted"], at_ms))
     }
 
-    /// An operator has put a backup in the place of one copy, and the group starts from it.
+    /// Starts the group from a copy that the operator has replaced with a backup.
     pub(super) fn restore(&self, name: &str, node: &str, yes: bool, at_ms: u64) -> Judged {
         let cluster = &self.views().cluster;
         cluster.require_level(Level::THREE, "group restore")?;
@@ -112,8 +112,8 @@ impl Judge<'_> {
         Ok(self.choose_copy(effects, group, node, &["accepted", "restored"], at_ms))
     }
 
-    /// An operator has a standby copied anew. Its node leaves the primary, and overwrites the copy
-    /// only when the record is without it.
+    /// Requests a full resynchronisation of a standby. Its node detaches from the primary, and
+    /// overwrites the copy only once the record no longer lists it.
     pub(super) fn refill(&self, name: &str, node: &str, yes: bool, at_ms: u64) -> Judged {
         let cluster = &self.views().cluster;
         cluster.require_level(Level::THREE, "group refill")?;
@@ -147,7 +147,7 @@ impl Judge<'_> {
         }
         let earlier = record.refills.iter().find(|one| one.node == node);
         let asked = Failure {
-            // The node tells two requests apart by their times.
+            // The node distinguishes requests by their timestamps.
             at_ms: earlier.map_or(at_ms, |one| at_ms.max(one.at_ms.saturating_add(1))),
             node: node.to_owned(),
         };
@@ -158,7 +158,7 @@ impl Judge<'_> {
         Ok(edit.into_effects())
     }
 
-    /// The group of this name, if this node is online and keeps a copy of its data.
+    /// Returns the named group if `node` is online and keeps a copy of its data.
     fn group_with_copy_on(&self, name: &str, node: &str) -> Judged<&Group> {
         let group = self.free_group(name)?;
         self.node(node)?;
@@ -172,8 +172,9 @@ impl Judge<'_> {
         Ok(group)
     }
 
-    /// Adds to the effects of a start that this copy is the only current one, whatever it holds.
-    /// Its next start takes the marks from it. The `keys` get the position of this entry.
+    /// Extends the effects of a start to make this copy the only current one, whatever it contains.
+    /// The next start takes the marks from this copy. Each of `keys` is set to this entry's
+    /// position.
     fn choose_copy(
         &self,
         mut effects: Vec<Effect>,
@@ -231,7 +232,7 @@ impl Judge<'_> {
         }
     }
 
-    /// The machine of this name is gone, and another one may get the name.
+    /// Removes a departed node from all records, because another machine may reuse its name.
     pub(super) fn forget_copies_on(&self, edit: &mut Edit<'_>, node: &str) {
         for group in self.views().groups.values() {
             if let Some(record) = group.copies.as_ref().filter(|record| record.names(node)) {
@@ -241,7 +242,8 @@ impl Judge<'_> {
         }
     }
 
-    /// A sentence about the groups whose only current copy is on this node; empty without any.
+    /// Returns a sentence listing the groups whose only current copy is on `node`, or an empty
+    /// string.
     pub(super) fn last_copies_on(&self, node: &str) -> String {
         let is_last = |group: &&Group| group.copies.iter().any(|one| one.current == [node]);
         let groups = self.views().groups.values().filter(is_last);
@@ -290,7 +292,7 @@ fn write_quorum(edit: &mut Edit<'_>, group: &Group, quorum: Option<&Quorum>) {
     }
 }
 
-/// Refuses settings about standbys that the group or the cluster cannot keep.
+/// Refuses standby settings that the group or the cluster cannot honour.
 fn check_modes(before: Option<&Group>, group: &Group, views: &Views) -> Judged<()> {
     let (name, modes) = (&group.name, &group.replication);
     let refused = |text: String| Err(refuse(code::REFUSED, text));
@@ -338,7 +340,7 @@ fn check_modes(before: Option<&Group>, group: &Group, views: &Views) -> Judged<(
     Ok(())
 }
 
-/// What is lost when the group continues from this node's copy.
+/// Describes the data loss if the group continues from this node's copy.
 fn loss(group: &Group, node: &str, is_doubted: bool, at_ms: u64) -> String {
     let name = &group.name;
     let Some(record) = &group.copies else {

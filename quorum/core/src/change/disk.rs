@@ -1,11 +1,12 @@
-//! Another quorum disk.
+//! Moves the cluster to another quorum disk.
 //!
 //! ```text
-//!   WantDisk ──► the owner takes the disk ──► MoveToDisk: the last record that counts on the disk before
+//!   WantDisk ──► the owner takes the disk ──► MoveToDisk: the last valid record on the old disk
 //! ```
 //!
-//! Invariant: one disk counts at any time, and the last record of a log tells which. So a log whose database names another disk is
-//! nobody's any more, and a new disk is nobody's before a log names it.
+//! Invariant: exactly one disk is authoritative at any time, and a log's last record identifies it.
+//! A log whose database names another disk is therefore retired, and a new disk is not in use until
+//! a log names it.
 
 use super::code;
 use super::judge::{Judge, Judged, names, refuse};
@@ -119,7 +120,8 @@ fn write(edit: &mut Edit<'_>, wwid: &str, rest: [&str; 3], disk: &DiskPlace) -> 
 }
 
 impl Transaction {
-    /// The disk to which the cluster goes with this change. No other change may follow it on the disk before.
+    /// Returns the disk that this change moves the cluster to. No other change may follow it on the
+    /// old disk.
     #[must_use]
     pub fn moves_to_disk(&self) -> Option<&str> {
         let What::Change(effects) = &self.what else {

@@ -1,7 +1,8 @@
-//! Another set of quorum disks.
+//! Changes the set of quorum disks.
 //!
-//! People only state the wish. The owner carries it out in two records of its own, see [`custody`](crate::tenancy::custody). With the
-//! first wish the cluster has a set, of its one disk, and earlier versions find no quorum disk in the database any more.
+//! Operators only record the desired set. The owner applies it with two records of its own: see
+//! [`custody`](crate::tenancy::custody). The first request converts the cluster's single disk into
+//! a set of one, after which earlier versions no longer find a quorum disk in the database.
 
 use super::code;
 use super::judge::{Judge, Judged, refuse};
@@ -26,7 +27,7 @@ impl Judge<'_> {
             }
             None => self.first_set(single, &mut edit)?,
         };
-        // A disk that the cluster has keeps the place of its log, whatever the caller believes.
+        // A known disk keeps its log location, regardless of what the caller specifies.
         let known = |disk: &DiskPlace| set.place(&disk.wwid).unwrap_or(disk).clone();
         let (disks, spares): (Vec<_>, Vec<_>) = (
             disks.iter().map(known).collect(),
@@ -44,7 +45,7 @@ impl Judge<'_> {
         Ok(edit.into_effects())
     }
 
-    /// The set of the single disk.
+    /// Converts the single quorum disk into a set of one.
     fn first_set(&self, single: &DiskPlace, edit: &mut Edit<'_>) -> Judged<DiskSet> {
         let cluster = &self.views().cluster;
         check(std::slice::from_ref(single), &[])?;
@@ -62,7 +63,7 @@ impl Judge<'_> {
         edit.set(key(&["cluster", name]), DiskSet::NO_SINGLE_DISK);
         edit.delete(key(&["cluster", from]));
         edit.delete(key(&["cluster", end]));
-        // Earlier versions left it to the keys above to show that there had been another disk.
+        // Earlier versions relied on the keys above to show that the disk had been changed.
         if cluster.disk_since != DiskSince::default() {
             for effect in cluster.disk_since.effects() {
                 if let Effect::Set(key, value) = effect {

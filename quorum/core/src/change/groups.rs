@@ -1,4 +1,4 @@
-//! Create, set and delete a group.
+//! Creates, configures and deletes groups.
 
 use super::judge::{Judge, Judged, apply, new_name, refuse};
 use super::moves::of;
@@ -53,7 +53,8 @@ impl Judge<'_> {
         Ok(edit.into_effects())
     }
 
-    /// It is stopped first, and forgotten when its node has reported that: until then its name is taken.
+    /// Deletes a group. It is stopped first and removed once its node reports the stop. Until then
+    /// its name stays in use.
     pub(super) fn delete_group(&self, name: &str, yes: bool) -> Judged {
         let Some(group) = self.views().groups.get(name) else {
             let known = self
@@ -102,7 +103,7 @@ impl Judge<'_> {
         Ok(edit.into_effects())
     }
 
-    /// A list without this name.
+    /// Removes `name` from the list stored at `key`.
     pub(super) fn forget(
         &self,
         edit: &mut crate::views::Edit<'_>,
@@ -118,7 +119,7 @@ impl Judge<'_> {
         }
     }
 
-    /// The groups that this node is named for.
+    /// Returns the groups assigned to `node`.
     pub(super) fn groups_on<'g>(&'g self, node: &'g str) -> impl Iterator<Item = &'g Group> {
         self.views()
             .groups
@@ -127,7 +128,8 @@ impl Judge<'_> {
     }
 }
 
-/// The command that gives a resource of the group its new parameter, if one of those that are typed again has another.
+/// Returns the command that would update an existing resource, if `resources` gives one of its
+/// parameters a different value.
 fn changed(group: &Group, resources: &[NewResource]) -> Option<String> {
     resources.iter().find_map(|new| {
         let old = group.resources.get(&new.name)?;
@@ -136,7 +138,7 @@ fn changed(group: &Group, resources: &[NewResource]) -> Option<String> {
             old.is_some_and(|old| *old != setting.value)
         };
         let Setting { name, value } = new.settings.iter().find(differs)?;
-        // As a shell reads it.
+        // Escape for the shell.
         let value = value.replace('\'', r"'\''");
         let (group, resource) = (&group.name, &new.name);
         Some(format!(

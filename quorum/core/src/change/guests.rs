@@ -1,4 +1,4 @@
-//! What changes may do to guests, and to groups that migrate.
+//! Validates changes that affect guests and migrating groups.
 
 use super::code;
 use super::judge::{Judge, Judged, refuse};
@@ -10,7 +10,8 @@ use crate::migration::{GUEST, Stage};
 use crate::views::{Edit, Group, Views, key};
 
 impl Judge<'_> {
-    /// Sends the group to another node. A guest that may be running is not released: the planner migrates it.
+    /// Moves the group to another node. A guest that may be running is not released, because the
+    /// planner migrates it.
     pub(super) fn send_gently(&self, edit: &mut Edit<'_>, group: &Group, to: &str) {
         let present = group.assignment.as_ref();
         let runs = present.is_some_and(|one| !one.released && !self.seen.is_over(&one.node));
@@ -21,7 +22,8 @@ impl Judge<'_> {
         }
     }
 
-    /// A move of a group that is on its way already. A move to its own node calls that off.
+    /// Handles a move request for a group that is already moving. A move to its current node
+    /// cancels the earlier one.
     pub(super) fn move_again(&self, group: &Group, to: Option<&str>) -> Option<Judged> {
         let present = group.assignment.as_ref().filter(|one| !one.released)?;
         let heads_for = group.copy_on().or(group.target.as_deref())?;
@@ -49,7 +51,7 @@ impl Judge<'_> {
         Some(Ok(edit.into_effects()))
     }
 
-    /// A group that was moved away from its leader would return at once.
+    /// Refuses to move a group away from its leader, since it would return immediately.
     pub(super) fn stays_with_leader(&self, group: &Group, to: &str) -> Judged<()> {
         let leader = group.with.first();
         let leader = leader.and_then(|name| self.views().groups.get(name));
@@ -64,7 +66,8 @@ impl Judge<'_> {
         Err(refuse(code::REFUSED, text))
     }
 
-    /// Refuses effects that a migration or a node of an earlier version could not follow, and a guest in two groups.
+    /// Refuses effects that a running migration or an older node could not handle, or that put one
+    /// guest in two groups.
     pub(super) fn check_guests(&self, effects: &[Effect], after: &Views) -> Judged<()> {
         for effect in effects {
             let (Effect::Set(key, _) | Effect::Delete(key)) = effect;
@@ -151,8 +154,8 @@ impl Judge<'_> {
         }
     }
 
-    /// The effects that put the guests which these effects create under the present rules for
-    /// storage.
+    /// Returns the effects that apply the current storage rules to the guests that `effects`
+    /// creates.
     pub(super) fn mark_new_guests(&self, effects: &[Effect]) -> Vec<Effect> {
         let mut edit = self.edit();
         // An older program would not reserve what these rules reserve.

@@ -1,4 +1,4 @@
-//! What every judgement needs: the newest database as views, and refusals in words.
+//! Shared code for validating changes: views of the newest database, and refusal messages.
 
 use super::{Setting, Verb, code};
 use crate::database::{Database, Effect, Refusal};
@@ -163,13 +163,13 @@ impl<'a> Judge<'a> {
         Edit::new(self.database)
     }
 
-    /// The group with this name.
+    /// Looks up a group by name.
     pub(super) fn group(&self, name: &str) -> Judged<&Group> {
         let group = self.views().groups.get(name);
         group.ok_or_else(|| self.missing("group", "groups", name))
     }
 
-    /// The group, unless somebody has said "hands off", or the whole cluster is stopped.
+    /// Looks up a group, and refuses if it is held or being deleted.
     pub(super) fn free_group(&self, name: &str) -> Judged<&Group> {
         let group = self.group(name)?;
         if group.deleting {
@@ -183,7 +183,7 @@ impl<'a> Judge<'a> {
         Ok(group)
     }
 
-    /// What is held, the group or all of them, and how that ends.
+    /// Returns what is held (the group or the whole cluster) and the command that ends the hold.
     pub(super) fn hold_of(&self, group: &Group) -> (String, String) {
         let name = &group.name;
         if self.views().cluster.held_until_ms.is_some() {
@@ -210,7 +210,7 @@ impl<'a> Judge<'a> {
         Ok((group, resource))
     }
 
-    /// There is no such object, or it cannot be read.
+    /// Returns the refusal for an object that does not exist or cannot be read.
     pub(super) fn missing(&self, kind: &str, objects: &str, name: &str) -> Refusal {
         let above = format!("{objects}/{name}");
         let of_it = |key: &str| key == above || key.starts_with(&format!("{above}/"));
@@ -226,7 +226,8 @@ impl<'a> Judge<'a> {
     }
 
     pub(super) fn standing(&self, group: &Group) -> Standing {
-        // A judgement has no time of day. What failed last is recent, and so is what failed shortly before.
+        // Validation has no wall clock. Using the time of the last failure makes that failure, and
+        // those shortly before it, count as recent.
         let clock = Clock {
             wall_ms: group.failures.last().map_or(0, |failure| failure.at_ms),
             minute: 0,
@@ -236,7 +237,7 @@ impl<'a> Judge<'a> {
     }
 }
 
-/// Sets what was typed, each by its field; an empty text brings the default back.
+/// Parses and applies the user's settings. An empty value restores the default.
 pub(super) fn apply(
     edit: &mut Edit<'_>,
     above: &[&str],
@@ -264,7 +265,7 @@ pub(super) fn apply(
     Ok(())
 }
 
-/// A name for a new object.
+/// Validates the name of a new object.
 pub(super) fn new_name(kind: &str, name: &str) -> Judged<()> {
     check_name(name).map_err(|why| refuse(code::USAGE, format!("the name of the {kind} {why}")))
 }
@@ -274,7 +275,7 @@ pub(super) fn refuse(code: u8, text: impl Into<String>) -> Refusal {
     Refusal { code, text }
 }
 
-/// Names for people, the first ones only.
+/// Formats a list of names for a message, truncating long lists.
 pub(super) fn names<T: AsRef<str>>(names: impl IntoIterator<Item = T>) -> String {
     const SHOWN: usize = 12;
     let mut names = names.into_iter();

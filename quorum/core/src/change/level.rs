@@ -27,7 +27,7 @@ impl Judge<'_> {
         Ok(edit.into_effects())
     }
 
-    /// Stores a node's fingerprint in the form of this level.
+    /// Stores a node's fingerprint in the format that `level` requires.
     pub(super) fn write_fingerprint(
         &self,
         edit: &mut Edit<'_>,

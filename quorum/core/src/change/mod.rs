@@ -1,14 +1,16 @@
-//! What people ask for, and what it does to the database.
+//! Change requests and their effects on the database.
 //!
 //! ```text
-//!   "qctl group move web b" ──► Change ──judge──► effects, none for "unchanged", or a refusal
+//!   "qctl group move web b" ──► Change ──validate──► effects (empty if unchanged), or a refusal
 //! ```
 //!
 //! Invariants:
-//! * a change is judged once, by the owner, on the newest database; whoever applies its effects judges nothing;
-//! * the same change twice changes nothing the second time;
-//! * a refusal says what is wrong and what can be done, and has the exit code of `qctl`;
-//! * no change names another node for a group. It says what is wanted, releases the group, and leaves the rest to the planner.
+//! * a change is validated once, by the owner, against the newest database; nodes apply its effects
+//!   without validating them;
+//! * changes are idempotent;
+//! * a refusal states the problem and a remedy, and carries the exit code for `qctl`;
+//! * no change assigns a group to another node. It records the desired state, releases the group,
+//!   and leaves the rest to the planner.
 
 mod config;
 mod configure;
@@ -43,21 +45,21 @@ use std::collections::BTreeSet;
 
 /// The exit codes of refusals.
 pub mod code {
-    /// What was asked for makes no sense as it was typed.
+    /// The request is invalid.
     pub const USAGE: u8 = 1;
     /// There is no such object.
     pub const NO_SUCH: u8 = 105;
-    /// It is not done now, or not without `--yes`.
+    /// The request is not allowed now, or requires `--yes`.
     pub const REFUSED: u8 = 107;
 }
 
-/// One request to change something.
+/// A change request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Change {
-    /// What is asked for.
+    /// The requested operation.
     #[n(0)]
     pub verb: Verb,
-    /// Only if this is the last position of the database (`--if`).
+    /// Apply the change only if the database is at this position (`--if`).
     #[n(1)]
     pub only_at: Option<Position>,
 }
@@ -71,33 +73,34 @@ impl From<Verb> for Change {
     }
 }
 
-/// Why bytes are no change.
+/// An error from decoding a change.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotAChange {
-    /// They are more than any change has.
+    /// The input exceeds the maximum size of a change.
     #[error("it has more than {} bytes", Change::BYTES_MAX)]
     TooLong,
-    /// Another version wrote them, or they are damaged.
+    /// The input is corrupt or was written by another version.
     #[error("this node does not understand it: {0}")]
     Form(String),
 }
 
 impl Change {
-    /// The longest change, so that its effects fit into one transaction.
+    /// Maximum encoded size of a change in bytes, chosen so that its effects fit into one
+    /// transaction.
     pub const BYTES_MAX: usize = 192 * 1024;
-    /// The version of its bytes.
+    /// The version of the encoding.
     const FORMAT: u8 = 1;
 
-    /// The change as bytes, its version first.
+    /// Encodes the change, prefixed with the format version.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         wire::to_bytes(&(Self::FORMAT, self))
     }
 
-    /// The change in these bytes.
+    /// Decodes a change.
     ///
     /// # Errors
-    /// [`NotAChange`].
+    /// [`NotAChange`] if the input is too long or malformed.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, NotAChange> {
         if bytes.len() > Self::BYTES_MAX {
             return Err(NotAChange::TooLong);
@@ -117,7 +120,8 @@ impl Change {
         Ok(change)
     }
 
-    /// Does it change nothing but what applications keep? Then it is judged without a look at nodes and groups.
+    /// Returns whether the change touches only application keys. Such a change is validated without
+    /// the state of nodes and groups.
     #[must_use]
     pub fn is_an_applications(&self) -> bool {
         let own = |key: &str| Key::is_an_applications(key);
@@ -127,7 +131,7 @@ impl Change {
         matches!(&self.verb, Verb::DeleteConfig { key } if own(key))
     }
 
-    /// The groups of which [`Self::judge`] has to be told what was seen.
+    /// Returns the groups whose observed state [`Self::judge`] needs.
     #[must_use]
     pub fn goes_by(&self, views: &Views) -> BTreeSet<String> {
         if let Verb::MoveGroup { group, .. }
@@ -159,11 +163,12 @@ impl Change {
             .collect()
     }
 
-    /// What it does to the newest database: nothing, when all is as it asks. `position` is that of the transaction that it
-    /// would become. Whether the database has room for it is looked at by the owner that writes it.
+    /// Validates the change and returns its effects on the newest database, which are empty if
+    /// nothing needs to change. `position` is the position that its transaction would get. The
+    /// owner checks for free space in the database when it writes the transaction.
     ///
     /// # Errors
-    /// The refusal, which is an answer like any other.
+    /// A refusal, which is a normal reply to the requester.
     pub fn judge(
         &self,
         newest: &Database,
@@ -192,7 +197,7 @@ impl Change {
             return Ok(effects);
         }
         let after = newest.with(&effects);
-        // A record is a fact, and must not wait for the end of a migration.
+        // `RecordGuest` reports a fact, so it must not wait for a migration to finish.
         if !matches!(self.verb, Verb::RecordGuest { .. }) {
             judge.check_guests(&effects, after.views())?;
         }
@@ -200,7 +205,8 @@ impl Change {
         if let Verb::Configure { awaited, .. } = &self.verb {
             scope.awaited.extend(awaited.iter().cloned());
         }
-        // What was wrong before is no reason to refuse: it may be what this change mends, one step at a time.
+        // Existing problems do not cause a refusal, because this change may be one step in fixing
+        // them.
         let known = problems(newest.views(), &scope);
         let new = problems(after.views(), &scope);
         if let Some(problem) = new.into_iter().find(|problem| !known.contains(problem)) {
@@ -233,7 +239,7 @@ impl Change {
     }
 }
 
-/// What a transaction has beside its effects: who, why, the request.
+/// Bytes reserved in a transaction for everything except its effects: author, reason and request.
 const ROOM_FOR_THE_REST: usize = 16 * 1024;
 
 #[cfg(test)]

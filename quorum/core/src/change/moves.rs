@@ -1,4 +1,4 @@
-//! Start, stop, restart, move, hold and release a group.
+//! Starts, stops, restarts, moves, holds and releases groups.
 
 use super::code;
 use super::judge::{Judge, Judged, names, refuse};
@@ -16,7 +16,8 @@ impl Judge<'_> {
         for forgotten in Group::FAILURES {
             edit.delete(of(group, forgotten));
         }
-        // It starts from nothing, and where it is: whoever starts it has mended something there.
+        // Restart a failed group from scratch on the same node, where the operator has presumably
+        // fixed the cause.
         if let Some(node) = group.node().filter(|_| group.failed.is_some()) {
             send(&mut edit, group, node);
         }
@@ -106,7 +107,8 @@ impl Judge<'_> {
         Ok(edit.into_effects())
     }
 
-    /// The group is on the quorum disk: the disk goes there, with everything that is on it.
+    /// Moves a group that is stored on the quorum disk by handing over the disk with all its
+    /// groups.
     fn hand_over(&self, group: &Group, to: &str) -> Judged {
         let on_it = self
             .views()
@@ -162,7 +164,7 @@ impl Judge<'_> {
         Ok(edit.into_effects())
     }
 
-    /// Somebody says that the node runs no part of the group.
+    /// Records the operator's confirmation that the node runs no part of the group.
     pub(super) fn vouch(&self, name: &str, node: &str, yes: bool) -> Judged {
         let group = self.free_group(name)?;
         self.node(node)?;
@@ -214,7 +216,7 @@ impl Judge<'_> {
     }
 }
 
-/// The node stops the group, which then goes to that one.
+/// Makes the current node stop the group, which then moves to `to`.
 pub(super) fn send(edit: &mut Edit<'_>, group: &Group, to: &str) {
     edit.set(of(group, "released"), true);
     edit.set(of(group, "target"), to);

@@ -1,4 +1,4 @@
-//! The cluster itself, and its nodes and networks.
+//! Changes to the cluster, its nodes and its networks.
 
 use super::judge::{Judge, Judged, apply, names, new_name, refuse};
 use super::moves::of;
@@ -35,7 +35,8 @@ impl Judge<'_> {
         Ok(edit.into_effects())
     }
 
-    /// A value that a command of its own sets, held to its field.
+    /// Parses `value` according to its field and sets it. Used for keys that have a dedicated
+    /// command.
     pub(super) fn typed(&self, edit: &mut Edit<'_>, names: &[&str], value: &str) -> Judged<()> {
         let key = key(names);
         let field = crate::views::form_of(key.as_str()).expect("only known keys are set");
@@ -61,7 +62,8 @@ impl Judge<'_> {
         self.typed(edit, &["nodes", node, "addresses"], &addresses.join(","))
     }
 
-    /// A flag of the cluster: its groups are wanted, and do not run.
+    /// Sets or clears the cluster's `stopped` flag. While it is set, groups keep their desired
+    /// state but do not run.
     pub(super) fn stop_cluster(&self, stop: bool) -> Vec<crate::database::Effect> {
         let mut edit = self.edit();
         let stopped = key(&["cluster", "stopped"]);
@@ -73,7 +75,7 @@ impl Judge<'_> {
         edit.into_effects()
     }
 
-    /// Until when all groups are held; none: the cluster looks after them again.
+    /// Holds all groups until `until_ms`, or ends the hold if that is `None`.
     pub(super) fn hold_cluster(&self, until_ms: Option<u64>) -> Vec<crate::database::Effect> {
         let mut edit = self.edit();
         let held = key(&["cluster", "held_until_ms"]);
@@ -139,14 +141,14 @@ impl Judge<'_> {
                 edit.delete(key(&["nodes", name, state]));
             }
         }
-        // It may have left before.
+        // The node may have left earlier.
         edit.delete(key(&["nodes", name, "leaving"]));
         self.write_node(&mut edit, name, old.number, fingerprint, addresses)?;
         Ok(edit.into_effects())
     }
 
-    /// A guest that has to leave its node tries even the targets at which an earlier migration has failed. Otherwise it would
-    /// stay, or be shut down.
+    /// Lets the guests that must leave `node` retry targets to which a migration has failed.
+    /// Otherwise they would stay or be shut down.
     fn try_all_targets_again(&self, edit: &mut Edit<'_>, node: &str) {
         let mut nodes = self.views().nodes.get(node).into_iter();
         if nodes.any(|node| node.leaving) {
@@ -175,8 +177,8 @@ impl Judge<'_> {
         Ok(edit.into_effects())
     }
 
-    /// The node that gets the quorum disk when this one is paused. `None` if this one is not the
-    /// owner, if a group on the disk has to stay, or if no other node can take over.
+    /// Returns the node that gets the quorum disk when `name` is paused. Returns `None` if `name`
+    /// is not the owner, a group on the disk must stay, or no other node can take over.
     fn heir_of(&self, name: &str, keep: bool) -> Option<&str> {
         let views = self.views();
         let groups = views.groups.values();
@@ -217,7 +219,7 @@ impl Judge<'_> {
         });
         let mut edit = self.edit();
         for group in away {
-            // What could not run there would stop for nothing.
+            // Do not stop a group that could not run on the resumed node.
             let obstacles = resumed.standing(group).obstacles;
             if !obstacles.iter().any(|(node, _)| node == name) {
                 self.send_gently(&mut edit, group, name);
@@ -242,7 +244,8 @@ impl Judge<'_> {
         let mut edit = self.edit();
         self.try_all_targets_again(&mut edit, name);
         edit.set(key(&["nodes", name, "leaving"]), true);
-        // It is this life of its service that leaves. Were that written down only afterwards, it would count as a return.
+        // Record the incarnation that is leaving. If it were first recorded later, it would look
+        // like the node's return.
         if let Some(life) = self.seen.nodes.get(name).and_then(|seen| seen.life) {
             edit.set(key(&["nodes", name, "life"]), format!("{:016x}", life.0));
         }
@@ -330,7 +333,8 @@ impl Judge<'_> {
         Ok(edit.into_effects())
     }
 
-    /// Its addresses are as good as any from then on. Where nodes have some it is found again.
+    /// Removes a network, so that its addresses get no special treatment. It is discovered again if
+    /// nodes have addresses in it.
     pub(super) fn remove_network(&self, name: &str) -> Vec<crate::database::Effect> {
         let mut edit = self.edit();
         if self.views().networks.contains_key(name) {

@@ -1,7 +1,8 @@
-//! What may be wrong with a whole database though each value is fine: names of nothing, circles, too many things.
+//! Consistency checks across values that are each valid: dangling references, cycles and exceeded
+//! limits.
 //!
-//! A change can only make something wrong that it touches, or that names what it touches. So the rest is not looked at, however many
-//! groups there are.
+//! A change can invalidate only the objects that it touches and those that refer to them. Nothing
+//! else is checked, however many groups there are.
 
 use super::code;
 use crate::database::Effect;
@@ -9,24 +10,24 @@ use crate::views::{GROUPS_MAX, Group, Holder, NETWORKS_MAX, NODES_MAX, Named, Ob
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-/// One thing that is wrong.
+/// A consistency violation.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Problem {
     pub(super) code: u8,
     pub(super) text: String,
 }
 
-/// What a change may have made wrong.
+/// The objects that a change may have invalidated.
 #[derive(Debug, Default)]
 pub(super) struct Scope {
     groups: BTreeSet<String>,
     addresses: BTreeSet<IpAddr>,
-    /// Nodes that may be named although they have yet to join.
+    /// Nodes that may be referenced although they have not joined yet.
     pub(super) awaited: BTreeSet<String>,
 }
 
 impl Scope {
-    /// That of the effects which lead from one state to the other.
+    /// Returns the scope of the effects that turn `before` into `after`.
     pub(super) fn of(effects: &[Effect], before: &Views, after: &Views) -> Self {
         let mut scope = Self::default();
         let objects = effects.iter().filter_map(|effect| {
@@ -75,7 +76,7 @@ impl Scope {
     }
 }
 
-/// What is wrong there, in an order.
+/// Returns the problems within `scope`, sorted.
 pub(super) fn problems(views: &Views, scope: &Scope) -> BTreeSet<Problem> {
     let mut found = Findings(BTreeSet::new(), &scope.awaited);
     for broken in &views.broken {
@@ -117,12 +118,12 @@ pub(super) fn problems(views: &Views, scope: &Scope) -> BTreeSet<Problem> {
     found.0
 }
 
-/// The group with this name, unless it is being deleted.
+/// Returns the named group, unless it is being deleted.
 fn present<'a>(views: &'a Views, name: &str) -> Option<&'a Group> {
     views.groups.get(name).filter(|group| !group.deleting)
 }
 
-/// The groups that these wait for, and those that they wait for in turn, each with the next ones.
+/// Returns the transitive `after` dependencies of the groups in `scope`, as an adjacency map.
 fn started_before<'a>(views: &'a Views, scope: &Scope) -> BTreeMap<&'a str, &'a [String]> {
     let mut found = BTreeMap::new();
     let groups = scope.groups.iter();
@@ -139,7 +140,7 @@ fn started_before<'a>(views: &'a Views, scope: &Scope) -> BTreeMap<&'a str, &'a 
     found
 }
 
-/// The problems so far, and the nodes that are awaited.
+/// The problems found so far, and the nodes that have yet to join.
 struct Findings<'a>(BTreeSet<Problem>, &'a BTreeSet<String>);
 
 impl Findings<'_> {
@@ -211,7 +212,7 @@ impl Findings<'_> {
         }
     }
 
-    /// Every node has to have an address by which the others talk to it.
+    /// Checks that every node has an address at which the others can reach it.
     fn nodes_are_heard(&mut self, views: &Views) {
         for node in views.nodes.values().filter(|node| !node.evicted) {
             let mut addresses = node.ips().peekable();
@@ -226,8 +227,8 @@ impl Findings<'_> {
         }
     }
 
-    /// Clients reach one server at an address, by a network that is for them: two that have the same one would take it from each
-    /// other.
+    /// Checks that a resource's address is in a client network and has only one holder. Two holders
+    /// would take the address from each other.
     fn address(&mut self, views: &Views, address: IpAddr) {
         let name = |holder: &Holder| match holder {
             Holder::Node(node) => format!("the node {node}"),
@@ -237,7 +238,7 @@ impl Findings<'_> {
         let closed = network.filter(|network| !network.purpose.serves_clients());
         let mut taken: Option<&Holder> = None;
         for holder in views.index.holders(address) {
-            // Nodes come first, and whether two of them have one address is no matter of groups.
+            // Nodes are listed first. Duplicate addresses among nodes do not concern groups.
             if let Holder::Node(_) = holder {
                 taken = Some(holder);
                 continue;
@@ -268,9 +269,10 @@ impl Findings<'_> {
     }
 }
 
-/// A way from a name back to itself, as `a, b, a`.
+/// Finds a cycle and formats it as `a, b, a`.
 fn circle(next: &BTreeMap<&str, &[String]>) -> Option<String> {
-    // Whoever names nobody that is left is in no circle; those that remain in the end are in one, or lead to one.
+    // Repeatedly remove the names without remaining successors. The rest are in a cycle or lead to
+    // one.
     let mut left = next.clone();
     loop {
         let free = |names: &[String]| !names.iter().any(|name| left.contains_key(name.as_str()));

@@ -1,11 +1,12 @@
-//! A node gets another name. That stands at many keys, and all of them change at once: one that was left would name nobody.
+//! Renames a node. Many keys contain the name, and all change atomically so that no dangling
+//! reference remains.
 
 use super::code;
 use super::judge::{Judge, Judged, new_name, refuse};
 use crate::database::Value;
 use crate::views::{Failure, key};
 
-/// The keys of a group that name one node.
+/// The group fields whose value is a single node name.
 const OF_GROUP: [&str; 6] = [
     "node",
     "target",
@@ -18,7 +19,7 @@ const OF_GROUP: [&str; 6] = [
 impl Judge<'_> {
     pub(super) fn rename(&self, old: &str, new: &str, addresses: &[String]) -> Judged {
         let nodes = &self.views().nodes;
-        // The same change a second time.
+        // Detect a repeat of the same change.
         let is_done = old == new || !nodes.contains_key(old) && nodes.contains_key(new);
         let name = if is_done { new } else { old };
         let node = self.node(name)?;
@@ -34,7 +35,7 @@ impl Judge<'_> {
         }
         let mut edit = self.edit();
         if !is_done {
-            // Keys of applications are theirs: the cluster writes nothing there.
+            // The cluster never modifies application keys.
             for (place, value) in self.database.below("") {
                 let names: Vec<&str> = place.names().collect();
                 match names[..] {
@@ -59,7 +60,8 @@ impl Judge<'_> {
     }
 }
 
-/// The value with the new name in the place of the old one; none when this field does not name it.
+/// Returns the value with the old name replaced, or `None` if the field does not refer to that
+/// node.
 fn renamed(field: &str, value: &Value, old: &str, new: &str) -> Option<Value> {
     let name = |name: &String| if name == old { new } else { name }.to_owned();
     let renamed = match (field, value) {

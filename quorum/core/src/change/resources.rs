@@ -1,4 +1,4 @@
-//! The resources of a group.
+//! Changes to the resources of a group.
 
 use super::judge::{Judge, Judged, apply, names, new_name, refuse};
 use super::moves::of;
@@ -6,10 +6,11 @@ use super::{NewResource, Setting, code};
 use crate::database::{Database, Effect, Key, Value};
 use crate::views::{By, Edit, FILES_BYTES_MAX, Group, check_name, fields_of, form_of, key};
 
-/// Two names are alike from here on, where 1 is the same name.
+/// The similarity above which a name is suggested as a correction. 1 means identical.
 const ALIKE: f64 = 0.7;
 
-/// What a command wants to know. It is told nothing else, so another name is a mistake. Types of others have parameters of their own.
+/// The parameters of a command resource. It receives no others, so any other name is an error.
+/// Third-party types define their own parameters.
 pub const COMMAND_PARAMETERS: [&str; 2] = ["command", "notify"];
 
 impl Judge<'_> {
@@ -57,7 +58,8 @@ impl Judge<'_> {
         Ok(self.mended(changed, edit))
     }
 
-    /// Refuses what a command does not know. What an earlier version has let in stays until somebody takes it away.
+    /// Refuses unknown parameters of a command resource. Those that an earlier version accepted may
+    /// stay until they are removed.
     fn refuse_unknown(
         &self,
         group: &str,
@@ -92,8 +94,9 @@ impl Judge<'_> {
         Err(refuse(code::USAGE, text))
     }
 
-    /// With these effects the group is another one, and its failures say nothing of it. Those of a group that has failed for good
-    /// stay until its node tries it again: it may still report the last one.
+    /// Returns the edit's effects and, if there are any, resets the group's failures, which applied
+    /// to its old configuration. A permanently failed group keeps them until its node retries it,
+    /// because the node may still report the last failure.
     pub(super) fn mended(&self, group: &Group, edit: Edit<'_>) -> Vec<Effect> {
         let mut effects = edit.into_effects();
         if effects.is_empty() {
@@ -103,7 +106,7 @@ impl Judge<'_> {
         effects
     }
 
-    /// What a change of its resources does to the failures of a group.
+    /// Returns the effects that reset a group's failures after its resources have changed.
     pub(super) fn forget_failures(&self, group: &Group) -> Vec<Effect> {
         let mut edit = self.edit();
         if group.failed.is_some() {
@@ -116,8 +119,8 @@ impl Judge<'_> {
         edit.into_effects()
     }
 
-    /// A group that runs goes where the owner of the quorum disk is once a part of it is on that disk. It has to be able to: else it would
-    /// stop, and start nowhere.
+    /// Checks that a running group can move to the quorum disk's owner, as it must once one of its
+    /// resources is on that disk. Otherwise it would stop and be unable to start anywhere.
     pub(super) fn follows_disk(&self, name: &str, after: &Database) -> Judged<()> {
         let owner = self.seen.owner.as_str();
         let before = self.views().groups.get(name);
@@ -162,7 +165,8 @@ impl Judge<'_> {
         Ok(self.mended(changed, edit))
     }
 
-    /// Each time is a new one: failures before this position do not count.
+    /// Discards the resource's failures before this position. Repeating the request has an effect
+    /// each time.
     pub(super) fn clear_resource(&self, group: &str, name: &str) -> Judged {
         let (changed, _) = self.resource(group, name)?;
         let mut edit = self.edit();
@@ -200,7 +204,7 @@ impl Judge<'_> {
 }
 
 impl Judge<'_> {
-    /// What nobody follows any more is not kept.
+    /// Stores the resource's followed files, unless it no longer follows any.
     pub(super) fn keep_files(&self, group: &str, name: &str, files: &[u8]) -> Judged {
         let (_, resource) = self.resource(group, name)?;
         let mut edit = self.edit();
@@ -217,7 +221,8 @@ impl Judge<'_> {
     }
 }
 
-/// Settings of every resource by their fields, and the others as parameters of its type.
+/// Writes the settings common to all resources to their fields, and the rest as type-specific
+/// parameters.
 pub(super) fn write_settings(
     edit: &mut Edit<'_>,
     group: &str,

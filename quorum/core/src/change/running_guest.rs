@@ -1,4 +1,5 @@
-//! Changes of a guest's parameters that do not restart it: an operator's, and its node's records.
+//! Changes to a guest's parameters that do not restart it, made by an operator or recorded by its
+//! node.
 
 use super::judge::{Judge, Judged, refuse};
 use super::resources::write_settings;
@@ -18,7 +19,8 @@ impl Judge<'_> {
         Ok(self.mended(group, edit))
     }
 
-    /// A held or stopping group is followed too, because its guest can still change.
+    /// Records a change in a running guest. This includes held and stopping groups, whose guests
+    /// can still change.
     pub(super) fn record_guest(
         &self,
         group: &str,
@@ -48,7 +50,8 @@ impl Judge<'_> {
         Ok(edit.into_effects())
     }
 
-    /// The effects that restart a guest which returns to the very parameters that it booted with.
+    /// Returns the effects that restart a guest whose parameters change back to those it booted
+    /// with.
     pub(super) fn force_restarts(&self, after: &Views) -> Vec<Effect> {
         let mut edit = self.edit();
         let before = &self.views().groups;
@@ -70,7 +73,7 @@ impl Judge<'_> {
         edit.into_effects()
     }
 
-    /// Writes the settings, and the key by which the guest keeps its boot digest.
+    /// Writes the settings, and the key that preserves the guest's boot digest.
     fn without_restart(
         &self,
         group: &Group,

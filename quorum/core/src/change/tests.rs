@@ -33,7 +33,7 @@ fn other_bytes_are_no_change_and_end_nothing() {
         for bit in 0..8 {
             let mut flipped = bytes.clone();
             flipped[at] ^= 1 << bit;
-            // What is still a change is another one.
+            // If the bytes still decode, they must give a different change.
             assert_ne!(Change::from_bytes(&flipped), Ok(change()), "{at}");
         }
     }
@@ -56,7 +56,8 @@ fn other_bytes_are_no_change_and_end_nothing() {
     assert_eq!(Change::from_bytes(&long), Err(NotAChange::TooLong));
 }
 
-/// A cluster with so many groups, each with an address, and each but the first behind another one.
+/// Builds a cluster with `groups` groups. Each has an address, and each except the first starts
+/// after another.
 fn cluster(groups: u32) -> Database {
     let mut effects = vec![("nodes/a/number".to_owned(), 1.into())];
     for number in 0..groups {

@@ -1,4 +1,4 @@
-//! Everything that can be asked for.
+//! The operations that a change can request.
 
 use super::Revision;
 use crate::database::Value;
@@ -7,82 +7,85 @@ use crate::level::Level;
 use crate::views::DiskPlace;
 use minicbor::{Decode, Encode};
 
-/// One thing that can be asked for. Numbers are never given again: neighbouring versions understand each other.
+/// An operation on the cluster. Variant numbers are never reused, so that adjacent versions stay
+/// compatible.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 #[non_exhaustive]
 pub enum Verb {
-    /// The first change of a cluster: it exists, with one node.
+    /// Creates the cluster with one node. This is its first change.
     #[n(0)]
     CreateCluster {
-        /// Its name.
+        /// The cluster's name.
         #[n(0)]
         name: String,
-        /// The quorum disk, by its wwid.
+        /// The quorum disk's WWID.
         #[n(1)]
         disk: String,
         /// `pr` or `scsi2`.
         #[n(2)]
         mode: String,
-        /// The set of times it lives by.
+        /// The timing profile.
         #[n(3)]
         profile: String,
-        /// The name of its first node.
+        /// The first node's name.
         #[n(4)]
         node: String,
-        /// The fingerprint of that node's certificate.
+        /// The fingerprint of the first node's certificate.
         #[n(5)]
         fingerprint: String,
-        /// Where it is reached.
+        /// The first node's addresses.
         #[n(6)]
         addresses: Vec<String>,
     },
-    /// All groups stop, and are still wanted.
+    /// Stops all groups without changing their desired state.
     #[n(1)]
     StopCluster,
-    /// What was wanted runs again.
+    /// Starts the groups again according to their desired state.
     #[n(2)]
     StartCluster,
-    /// This disk is to be the quorum disk: the owner takes it, and then moves there.
+    /// Requests a new quorum disk. The owner takes it and then moves the cluster to it.
     #[n(3)]
     WantDisk {
         /// The disk.
         #[n(0)]
         disk: DiskPlace,
     },
-    /// The present quorum disk stays.
+    /// Cancels a requested move and keeps the current quorum disk.
     #[n(4)]
     KeepDisk,
-    /// The owner has the wanted disk, and all know of it: from this change on it is the quorum disk.
+    /// Makes the requested disk the quorum disk, once the owner holds it and all nodes know about
+    /// it.
     #[n(5)]
     MoveToDisk {
-        /// Its world-wide name.
+        /// The disk's world-wide name.
         #[n(0)]
         wwid: String,
-        /// The change that wants it: all know that one.
+        /// The position of the change that requested the disk, which all nodes have received.
         #[n(1)]
         since: Position,
     },
-    /// These are to be the quorum disks: the owner takes them, writes its log there, and then changes the set.
+    /// Requests a new set of quorum disks. The owner takes them, writes its log to them, and then
+    /// switches sets.
     #[n(90)]
     WantDisks {
-        /// One, three or five. Each new one carries an empty log of the cluster.
+        /// One, three or five disks. Each new disk has an empty log for this cluster.
         #[n(0)]
         disks: Vec<DiskPlace>,
-        /// The disks that stand by.
+        /// The spare disks.
         #[n(1)]
         spares: Vec<DiskPlace>,
-        /// How the single quorum disk is found; without meaning once the cluster has a set.
+        /// The location of the single quorum disk. Ignored once the cluster has a set.
         #[n(2)]
         present: DiskPlace,
     },
-    /// Somebody works on what the cluster stands on: until then its groups are neither checked, restarted nor moved.
+    /// Holds all groups for infrastructure maintenance. They are not checked, restarted or moved.
     #[n(8)]
     HoldCluster {
-        /// In milliseconds since 1970.
+        /// The end of the hold, in milliseconds since 1970.
         #[n(0)]
         until_ms: u64,
     },
-    /// The cluster looks after its groups again.
+    /// Ends the cluster-wide hold.
     #[n(9)]
     UnholdCluster,
     /// Raises the cluster's protocol level. The owner refuses unless every node reports that level.
@@ -93,173 +96,173 @@ pub enum Verb {
         level: Level,
     },
 
-    /// A machine that was invited becomes a node.
+    /// Adds an invited machine as a node.
     #[n(10)]
     AdmitNode {
-        /// Its name.
+        /// The node's name.
         #[n(0)]
         node: String,
-        /// The fingerprint of its certificate.
+        /// The fingerprint of the node's certificate.
         #[n(1)]
         fingerprint: String,
-        /// Where it is reached.
+        /// The node's addresses.
         #[n(2)]
         addresses: Vec<String>,
-        /// It takes the place of the node with its name, which is gone for good.
+        /// Whether the machine replaces a permanently lost node of the same name.
         #[n(3)]
         replaces: bool,
     },
-    /// The node takes no groups until it is resumed.
+    /// Pauses a node, so that it accepts no groups until it is resumed.
     #[n(11)]
     PauseNode {
         /// The node.
         #[n(0)]
         node: String,
-        /// The groups that it has stay there.
+        /// Whether the node keeps its current groups.
         #[n(1)]
         keep: bool,
     },
-    /// The node takes groups again.
+    /// Lets a node accept groups again.
     #[n(12)]
     ResumeNode {
         /// The node.
         #[n(0)]
         node: String,
-        /// The groups that the cluster has moved away from it come back.
+        /// Whether to move back the groups that the cluster moved off this node.
         #[n(1)]
         failback: bool,
     },
-    /// The node gives its groups away and leaves.
+    /// Drains a node and makes it leave.
     #[n(13)]
     LeaveNode {
         /// The node.
         #[n(0)]
         node: String,
     },
-    /// The node is no part of the cluster any more.
+    /// Removes a node from the cluster.
     #[n(14)]
     EvictNode {
         /// The node.
         #[n(0)]
         node: String,
-        /// The caller knows what that means.
+        /// Whether the caller has confirmed the eviction.
         #[n(1)]
         yes: bool,
     },
-    /// The node's losses are forgotten, and with them its quarantine.
+    /// Clears a node's recorded losses, which ends its quarantine.
     #[n(15)]
     ClearNode {
         /// The node.
         #[n(0)]
         node: String,
     },
-    /// The node is called otherwise from now on, wherever it is named.
+    /// Renames a node and updates all references to it.
     #[n(16)]
     RenameNode {
         /// The node.
         #[n(0)]
         node: String,
-        /// Its new name.
+        /// The node's new name.
         #[n(1)]
         name: String,
-        /// Where it is reached from now on; none: where it is now.
+        /// The node's new addresses, or empty to keep the current ones.
         #[n(2)]
         addresses: Vec<String>,
     },
 
-    /// A group exists, and is to run.
+    /// Creates and starts a group.
     #[n(20)]
     CreateGroup {
-        /// Its name.
+        /// The group's name.
         #[n(0)]
         group: String,
-        /// Its settings.
+        /// The group's settings.
         #[n(1)]
         settings: Vec<Setting>,
-        /// Its resources.
+        /// The group's resources.
         #[n(2)]
         resources: Vec<NewResource>,
     },
-    /// Other settings.
+    /// Changes a group's settings.
     #[n(21)]
     SetGroup {
         /// The group.
         #[n(0)]
         group: String,
-        /// The settings; those that are not named stay. An empty one has its default again.
+        /// The settings to change. Others are kept, and an empty value restores the default.
         #[n(1)]
         settings: Vec<Setting>,
     },
-    /// The group stops, and is forgotten.
+    /// Stops and deletes a group.
     #[n(22)]
     DeleteGroup {
         /// The group.
         #[n(0)]
         group: String,
-        /// The caller knows what that means.
+        /// Whether the caller has confirmed the deletion.
         #[n(1)]
         yes: bool,
     },
-    /// The group is to run; its failures are forgotten.
+    /// Starts a group and clears its failures.
     #[n(23)]
     StartGroup {
         /// The group.
         #[n(0)]
         group: String,
     },
-    /// The group is not to run, over failovers and power cuts.
+    /// Stops a group. It stays stopped across failovers and power cuts.
     #[n(24)]
     StopGroup {
         /// The group.
         #[n(0)]
         group: String,
     },
-    /// The group stops and starts where it is.
+    /// Restarts a group on its current node.
     #[n(25)]
     RestartGroup {
         /// The group.
         #[n(0)]
         group: String,
     },
-    /// The group goes to another node, once.
+    /// Moves a group to another node, without pinning it there.
     #[n(26)]
     MoveGroup {
         /// The group.
         #[n(0)]
         group: String,
-        /// Where to; the best other node when none is named.
+        /// The target node, or `None` for the best other node.
         #[n(1)]
         to: Option<String>,
     },
-    /// Hands off: the group is neither checked, restarted nor moved.
+    /// Holds a group, so that it is not checked, restarted or moved.
     #[n(27)]
     HoldGroup {
         /// The group.
         #[n(0)]
         group: String,
     },
-    /// The cluster looks after the group again.
+    /// Ends a group's hold.
     #[n(28)]
     UnholdGroup {
         /// The group.
         #[n(0)]
         group: String,
     },
-    /// The caller has seen to it that the node runs no part of the group.
+    /// Records that the caller has made sure that the node runs no part of the group.
     #[n(29)]
     ReleaseGroup {
         /// The group.
         #[n(0)]
         group: String,
-        /// The node that is named for it.
+        /// The node that the group is assigned to.
         #[n(1)]
         node: String,
-        /// The caller knows what that means.
+        /// Whether the caller has confirmed the release.
         #[n(2)]
         yes: bool,
     },
 
-    /// The node that has a replicated group names its current copies.
+    /// Records a replicated group's current copies. Sent by the group's node.
     #[n(35)]
     RecordCopies {
         /// The group.
@@ -272,7 +275,7 @@ pub enum Verb {
         #[n(2)]
         at_ms: u64,
     },
-    /// A replicated group continues from this copy, and what only other copies have is lost.
+    /// Starts a replicated group from the given copy. Data that only other copies have is lost.
     #[n(36)]
     StartGroupFrom {
         /// The group.
@@ -288,7 +291,7 @@ pub enum Verb {
         #[n(3)]
         at_ms: u64,
     },
-    /// [`Self::RecordCopies`] with what protocol level 3 adds to the record.
+    /// Like [`Self::RecordCopies`], with the fields added in protocol level 3.
     #[n(37)]
     #[non_exhaustive]
     RecordMarks {
@@ -301,14 +304,14 @@ pub enum Verb {
         /// The marks, as they are stored.
         #[n(2)]
         marks: Vec<String>,
-        /// What is promised if that is less than every write on every copy of the set.
+        /// The write quorum, if writes are not guaranteed to reach every copy in the set.
         #[n(3)]
         quorum: Option<crate::views::Quorum>,
         /// The time, in milliseconds since 1970.
         #[n(4)]
         at_ms: u64,
     },
-    /// A stopped replicated group starts from a backup that an operator has put on this node.
+    /// Starts a stopped replicated group from a backup that an operator has placed on a node.
     #[n(38)]
     RestoreGroup {
         /// The group.
@@ -324,7 +327,7 @@ pub enum Verb {
         #[n(3)]
         at_ms: u64,
     },
-    /// A standby of a replicated group is copied anew from its primary.
+    /// Resynchronises a standby of a replicated group from its primary, from scratch.
     #[n(39)]
     RefillCopy {
         /// The group.
@@ -340,7 +343,7 @@ pub enum Verb {
         #[n(3)]
         at_ms: u64,
     },
-    /// The group has one resource more.
+    /// Adds a resource to a group.
     #[n(40)]
     AddResource {
         /// The group.
@@ -350,7 +353,7 @@ pub enum Verb {
         #[n(1)]
         resource: NewResource,
     },
-    /// Other settings and parameters.
+    /// Changes a resource's settings and parameters.
     #[n(41)]
     SetResource {
         /// The group.
@@ -359,11 +362,12 @@ pub enum Verb {
         /// The resource.
         #[n(1)]
         resource: String,
-        /// Settings, and parameters of its type; those that are not named stay. An empty one is forgotten.
+        /// The settings and type-specific parameters to change. Others are kept, and an empty value
+        /// removes one.
         #[n(2)]
         settings: Vec<Setting>,
     },
-    /// The group has one resource less.
+    /// Removes a resource from a group.
     #[n(42)]
     RemoveResource {
         /// The group.
@@ -373,7 +377,7 @@ pub enum Verb {
         #[n(1)]
         resource: String,
     },
-    /// The resource runs when its group does.
+    /// Lets a resource run whenever its group does.
     #[n(43)]
     StartResource {
         /// The group.
@@ -383,7 +387,7 @@ pub enum Verb {
         #[n(1)]
         resource: String,
     },
-    /// The resource does not run, though its group does.
+    /// Keeps a resource stopped even while its group runs.
     #[n(44)]
     StopResource {
         /// The group.
@@ -393,7 +397,7 @@ pub enum Verb {
         #[n(1)]
         resource: String,
     },
-    /// The resource's failures are forgotten, and it is tried again.
+    /// Clears a resource's failures and retries it.
     #[n(45)]
     ClearResource {
         /// The group.
@@ -403,7 +407,7 @@ pub enum Verb {
         #[n(1)]
         resource: String,
     },
-    /// These local files travel with the resource.
+    /// Makes local files follow the resource from node to node.
     #[n(46)]
     Follow {
         /// The group.
@@ -412,11 +416,11 @@ pub enum Verb {
         /// The resource.
         #[n(1)]
         resource: String,
-        /// The files and folders.
+        /// The files and directories.
         #[n(2)]
         paths: Vec<String>,
     },
-    /// They do not any more.
+    /// Stops local files from following the resource.
     #[n(47)]
     Unfollow {
         /// The group.
@@ -425,12 +429,12 @@ pub enum Verb {
         /// The resource.
         #[n(1)]
         resource: String,
-        /// The files and folders.
+        /// The files and directories.
         #[n(2)]
         paths: Vec<String>,
     },
 
-    /// The files that travel with the resource have changed on the node that runs it.
+    /// Stores a resource's followed files after they changed on the node that runs it.
     #[n(48)]
     KeepFiles {
         /// The group.
@@ -439,12 +443,12 @@ pub enum Verb {
         /// The resource.
         #[n(1)]
         resource: String,
-        /// All of them, as the services pack them.
+        /// All followed files, as packed by the service.
         #[cbor(n(2), with = "minicbor::bytes")]
         files: Vec<u8>,
     },
 
-    /// Gives a guest another definition, and does not restart it.
+    /// Changes a guest's definition without restarting it.
     #[n(110)]
     RedefineGuest {
         /// The group.
@@ -457,7 +461,7 @@ pub enum Verb {
         #[n(2)]
         settings: Vec<Setting>,
     },
-    /// The running guest has changed, and its node records that.
+    /// Records a change in a running guest. Sent by the guest's node.
     #[n(111)]
     RecordGuest {
         /// The group.
@@ -475,22 +479,23 @@ pub enum Verb {
         /// The parameters that change.
         #[n(4)]
         settings: Vec<Setting>,
-        /// What the running guest has now, in a form that only the resource type reads.
+        /// The running guest's current configuration, in a format that only the resource type
+        /// reads.
         #[n(5)]
         running: String,
     },
 
-    /// A network of the nodes was found, or is told.
+    /// Adds a network that was discovered or specified by an operator.
     #[n(60)]
     AddNetwork {
-        /// Its name.
+        /// The network's name.
         #[n(0)]
         network: String,
-        /// Its addresses, such as `10.0.0.0/24`.
+        /// The network's prefix, such as `10.0.0.0/24`.
         #[n(1)]
         prefix: String,
     },
-    /// Other settings of a network.
+    /// Changes a network's settings.
     #[n(61)]
     SetNetwork {
         /// The network.
@@ -501,7 +506,7 @@ pub enum Verb {
         settings: Vec<Setting>,
     },
 
-    /// Nobody needs the network any more.
+    /// Removes a network.
     #[n(62)]
     RemoveNetwork {
         /// The network.
@@ -509,31 +514,31 @@ pub enum Verb {
         network: String,
     },
 
-    /// These values stand at these keys.
+    /// Sets database keys.
     #[n(70)]
     SetConfig {
-        /// The keys, each with its value. A text is read as what the key wants.
+        /// The keys and their values. Text is parsed according to the key's type.
         #[n(0)]
         entries: Vec<(String, Value)>,
     },
-    /// Nothing stands at this key or below it.
+    /// Deletes a key and all keys below it.
     #[n(71)]
     DeleteConfig {
         /// The key.
         #[n(0)]
         key: String,
     },
-    /// What people have configured is as in this export. What an export tells of the state of things is left out.
+    /// Imports the operator-defined configuration from an export, ignoring its runtime state.
     #[n(72)]
     ImportConfig {
         /// The keys, each with its value.
         #[n(0)]
         entries: Vec<(String, Value)>,
     },
-    /// These objects get a new configuration, unless theirs has changed since the plan was made.
+    /// Reconfigures objects, unless their configuration has changed since the plan was made.
     #[n(73)]
     Configure {
-        /// What changes, object by object.
+        /// The changes to each object.
         #[n(0)]
         revisions: Vec<Revision>,
         /// Nodes that have yet to join. Groups and types may name them already.
@@ -545,16 +550,16 @@ pub enum Verb {
 /// One setting, as it was typed: `failback=always`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Setting {
-    /// Its name.
+    /// The setting's name.
     #[n(0)]
     pub name: String,
-    /// Its value.
+    /// The unparsed value.
     #[n(1)]
     pub value: String,
 }
 
 impl Setting {
-    /// This one.
+    /// Creates a setting.
     pub fn new(name: impl Into<String>, value: impl Into<String>) -> Self {
         Self {
             name: name.into(),
@@ -566,13 +571,13 @@ impl Setting {
 /// A resource that does not exist yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct NewResource {
-    /// Its name in the group.
+    /// The resource's name within the group.
     #[n(0)]
     pub name: String,
-    /// Its type.
+    /// The resource type.
     #[n(1)]
     pub kind: String,
-    /// Settings such as `needs`, and parameters of its type.
+    /// Settings such as `needs`, and type-specific parameters.
     #[n(2)]
     pub settings: Vec<Setting>,
 }

@@ -1,4 +1,4 @@
-//! What a driver gives to [`Steward::decide`](super::Steward::decide), and what it gets back.
+//! The inputs and outputs of [`Steward::decide`](super::Steward::decide).
 
 use super::{Lineage, Link, Look, Marks, Question, Role, Step, marks_as_texts};
 use crate::change::Verb;
@@ -12,50 +12,53 @@ use std::time::Duration;
 pub struct Inspection {
     /// The name of the resource.
     pub resource: String,
-    /// What it holds and does. A copy that is no primary lists a link only if it is connected to
-    /// that copy and both have the same data: [`Link::Awaited`] if the other one is primary, and
-    /// [`Link::Current`] if not.
+    /// The copy's data and role. A copy that is not a primary lists a link only if it is connected
+    /// to the other copy and both have the same data: [`Link::Awaited`] if the other is the
+    /// primary, and [`Link::Current`] otherwise.
     pub look: Look,
-    /// Its type can run a primary that admits no clients.
+    /// Whether the resource type can run a primary that admits no clients.
     pub starts_closed: bool,
-    /// How far its start or its stop is.
+    /// The progress of the resource's start or stop.
     pub phase: Phase,
-    /// How long it has wanted a promotion, or has been in that phase.
+    /// How long the copy has been waiting for promotion, or has been in `phase`.
     pub waited: Duration,
-    /// Its history, if its type has one. The position of a primary is one that a crash would keep.
+    /// The copy's history, if its type has one. A primary reports a position that would survive a
+    /// crash.
     pub lineage: Option<Lineage>,
-    /// It has been running since it followed an open primary, so it cannot have been rolled back.
+    /// Whether the copy has run continuously since it followed an open primary, which rules out a
+    /// rollback.
     pub is_vouched: bool,
-    /// Of a primary: how far each other copy has replayed.
+    /// On a primary, the replay position of each other copy.
     pub replayed: BTreeMap<String, u64>,
-    /// Of a primary whose writes wait for only some of the awaited copies: for how many.
+    /// On a primary whose writes wait for only some of the awaited copies, the number that they
+    /// wait for.
     pub acks: Option<usize>,
-    /// What other nodes have found after this start or stop began, and after they had left the
-    /// previous primary. `None` stands for a copy without usable data.
+    /// The histories that other nodes read after this start or stop began and after they detached
+    /// from the previous primary. `None` means that a copy has no usable data.
     pub answers: BTreeMap<String, Option<Lineage>>,
-    /// The history of the primary on another node, while that one is closed.
+    /// The history of the primary on another node, while that primary is closed.
     pub closed_primary: Option<Lineage>,
 }
 
-/// How far the start or the stop of a resource is.
+/// The progress of a resource's start or stop.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 #[non_exhaustive]
 pub enum Phase {
-    /// Neither is under way. A primary is open.
+    /// No start or stop is in progress. A primary is open.
     #[default]
     Steady,
-    /// It is becoming a closed primary.
+    /// The copy is becoming a closed primary.
     Starting,
-    /// It runs as a primary, and admits no clients.
+    /// The copy runs as a primary but admits no clients.
     Closed,
-    /// The last start that was allowed has failed, and has certainly written nothing.
+    /// The last permitted start failed, and is known to have written nothing.
     Unstarted,
-    /// It has stopped in good order, and waits for [`Action::Finish`].
+    /// The copy has stopped cleanly and is waiting for [`Action::Finish`].
     Stopped,
 }
 
 impl Inspection {
-    /// A copy of a type that has no history and cannot start closed.
+    /// Creates an inspection for a resource type that has no history and cannot start closed.
     #[must_use]
     pub fn new(resource: &str, look: Look) -> Self {
         Self {
@@ -73,13 +76,13 @@ impl Inspection {
         }
     }
 
-    /// Whether clients can write to it.
+    /// Returns whether clients can write to this copy.
     #[must_use]
     pub fn is_open(&self) -> bool {
         self.look.role == Role::Primary && self.phase == Phase::Steady
     }
 
-    /// How another copy stands with this one as its primary.
+    /// Returns the state of the link from this copy, as the primary, to the copy on `node`.
     pub(super) fn link(&self, node: &str) -> Link {
         let link = self.look.links.get(node);
         let link = link.filter(|_| self.look.role == Role::Primary);
@@ -87,7 +90,7 @@ impl Inspection {
     }
 }
 
-/// A request for another record.
+/// A request to update the record of current copies.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub struct Proposal {
@@ -95,13 +98,13 @@ pub struct Proposal {
     pub question: Question,
     /// The new marks.
     pub marks: Marks,
-    /// What is promised if that is less than every write on every copy of the set.
+    /// The write quorum, if writes are not guaranteed to reach every copy in the set.
     pub quorum: Option<Quorum>,
 }
 
 impl Proposal {
-    /// The change that the owner is asked for. Below protocol level 3 there are neither marks nor
-    /// a quorum, so an older owner understands it.
+    /// Converts the proposal into a change for the owner. Below protocol level 3 it has neither
+    /// marks nor a quorum, so an older owner understands it.
     #[must_use]
     pub fn into_verb(self, group: String, at_ms: u64) -> Verb {
         let question = self.question;
@@ -126,33 +129,35 @@ impl Proposal {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum Action {
-    /// Send this to the owner, and report its answer with
+    /// Send this proposal to the owner, and pass the reply to
     /// [`Steward::recorded`](super::Steward::recorded).
     Record(Proposal),
-    /// Make the first data of a new group.
+    /// Initialise the data of a new group.
     Create(usize),
-    /// Become a standby of the node that has the group, giving up whatever differs from it.
+    /// Become a standby of the group's node, discarding any divergent data.
     Follow(usize),
-    /// Become or stay a standby of that node, without giving up anything.
+    /// Become or remain a standby of the group's node without discarding data.
     Continue(usize),
-    /// Drop every connection without notice, and end a primary without acknowledging a write.
+    /// Drop every connection without notice, and stop a primary without acknowledging any write.
     Part(usize),
     /// From now on writes wait for exactly these copies.
     WaitFor(usize, BTreeSet<String>),
-    /// From now on writes wait for any so many of these copies.
+    /// From now on writes wait for the given number of these copies.
     WaitForAny(usize, BTreeSet<String>, usize),
-    /// The resource may promote this copy, closed if it can. Writes wait for these copies.
+    /// The resource may promote this copy, as a closed primary if supported. Writes wait for these
+    /// copies.
     Promote(usize, BTreeSet<String>),
-    /// The closed primary admits clients.
+    /// Let the closed primary admit clients.
     Open(usize),
-    /// The start of the resource fails, for this reason.
+    /// Fail the resource's start with this reason.
     Refuse(usize, String),
-    /// The stop of the resource may end.
+    /// Let the resource's stop complete.
     Finish(usize),
 }
 
 impl Action {
-    /// The same as a [`Step`]. Plain [`Look`]s lead to no other actions.
+    /// Converts the action to a [`Step`]. Plain [`Look`]s produce only actions that have an
+    /// equivalent.
     pub(super) fn into_step(self) -> Option<Step> {
         Some(match self {
             Self::Record(proposal) => Step::Ask(proposal.question),

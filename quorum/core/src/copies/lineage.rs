@@ -1,23 +1,24 @@
-//! What a copy holds: whose data it is, through which starts it has come, and how far it reaches.
+//! The history of a copy: the identity of its data, the starts it has been through, and its end
+//! position.
 //!
-//! Every start of a primary gets a random name. A position means the same data in two copies only
-//! under the same start, because two starts can write different data at one position.
+//! Every start of a primary gets a random name. Positions in two copies are comparable only under
+//! the same start, because two starts can write different data at the same position.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-/// A lineage remembers at most this many starts.
+/// Maximum number of starts in a lineage.
 const STARTS_MAX: usize = 32;
 
 /// The marks of a group, by the names of its resources.
 pub type Marks = BTreeMap<String, Mark>;
 
-/// A point in the history of some data. The record has one that every current copy contains.
+/// A point in the history of replicated data. Every current copy contains the record's mark.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub struct Mark {
-    /// Tells this data apart from unrelated data.
+    /// Distinguishes this data from unrelated data.
     pub identity: u64,
     /// The name of a start.
     pub start: u64,
@@ -29,12 +30,12 @@ pub struct Mark {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub struct Lineage {
-    /// Tells this data apart from unrelated data.
+    /// Distinguishes this data from unrelated data.
     pub identity: u64,
     /// The name of each start and the position at which it began to write, the oldest first. A
     /// standby may list starts that it has not reached yet.
     pub starts: Vec<(u64, u64)>,
-    /// The end of its data.
+    /// The end position of the copy's data.
     pub position: u64,
 }
 
@@ -42,15 +43,15 @@ pub struct Lineage {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum Lack {
-    /// It has another identity.
+    /// The copy has a different identity.
     OtherData,
-    /// It has never been through the marked start.
+    /// The copy's history does not include the marked start.
     OtherHistory,
-    /// It ends before the marked position.
+    /// The copy ends before the marked position.
     RolledBack,
 }
 
-/// Words that follow "the copy".
+/// Formats the rest of a sentence that begins with "the copy".
 impl fmt::Display for Lack {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -67,7 +68,7 @@ impl Lineage {
     /// The name of everything that was written before starts had names.
     pub const FIRST: u64 = 1;
 
-    /// Data with these starts, or data from before starts had names if there are none.
+    /// Creates a lineage. Empty `starts` denote data from before starts had names.
     #[must_use]
     pub fn new(identity: u64, mut starts: Vec<(u64, u64)>, position: u64) -> Self {
         if starts.is_empty() {
@@ -80,14 +81,14 @@ impl Lineage {
         }
     }
 
-    /// Adds a start at the end of the data. The start of `kept` is never forgotten.
+    /// Adds a start at the end of the data. Old starts may be dropped, but never the one in `kept`.
     pub fn begin(&mut self, name: u64, kept: Option<&Mark>) {
         let end = self.position;
         self.starts.retain(|(_, began)| *began <= end);
         self.starts.push((name, end));
         while self.starts.len() > STARTS_MAX {
             if kept.is_some_and(|mark| mark.start == self.starts[0].0) {
-                // The second line still says where the kept start ends.
+                // The second entry still records where the kept start ends.
                 self.starts[1].0 = Self::UNKNOWN;
                 self.starts.remove(2);
             } else {
@@ -96,20 +97,21 @@ impl Lineage {
         }
     }
 
-    /// The position at which the start after this one began; `None` if this one is not listed.
+    /// Returns the position at which the next start began, or `None` if `start` is not listed.
     fn end_of(&self, start: u64) -> Option<u64> {
         let mut from = self.starts.iter().skip_while(|(name, _)| *name != start);
         from.next().filter(|_| start != Self::UNKNOWN)?;
         Some(from.next().map_or(u64::MAX, |(_, began)| *began))
     }
 
-    /// How far the copy has come under this start; `None` if that is not one of its starts.
+    /// Returns the position that the copy reached under `start`, or `None` if that is not one of
+    /// its starts.
     #[must_use]
     pub fn reach(&self, start: u64) -> Option<u64> {
         Some(self.end_of(start)?.min(self.position))
     }
 
-    /// Why the copy does not contain this mark; `None` if it does.
+    /// Returns why the copy does not contain `mark`, or `None` if it does.
     #[must_use]
     pub fn lacks(&self, mark: &Mark) -> Option<Lack> {
         match self.reach(mark.start) {
@@ -119,7 +121,7 @@ impl Lineage {
         }
     }
 
-    /// The position up to which this copy and a primary certainly have the same data.
+    /// Returns the position up to which this copy and `primary` are known to be identical.
     #[must_use]
     pub fn shared_with(&self, primary: &Self) -> Option<u64> {
         let shared = |(name, _): &(u64, u64)| Some(self.reach(*name)?.min(primary.end_of(*name)?));
@@ -127,13 +129,13 @@ impl Lineage {
         shared.filter(|_| self.identity == primary.identity)
     }
 
-    /// Whether the copy can follow this primary as it is.
+    /// Returns whether the copy can follow `primary` without discarding data.
     #[must_use]
     pub fn is_beginning_of(&self, primary: &Self) -> bool {
         self.shared_with(primary) == Some(self.position)
     }
 
-    /// This position under the last start.
+    /// Returns the mark for `position` under the last start.
     #[must_use]
     pub fn mark(&self, position: u64) -> Mark {
         Mark {
@@ -144,7 +146,7 @@ impl Lineage {
     }
 }
 
-/// Hexadecimal numbers with `/` between them.
+/// Parses `N` hexadecimal numbers separated by `/`.
 fn numbers<const N: usize>(text: &str) -> Result<[u64; N], String> {
     let numbers = text.split('/').map(|one| u64::from_str_radix(one, 16).ok());
     let numbers: Option<Vec<u64>> = numbers.take(N + 1).collect();
@@ -199,13 +201,13 @@ impl FromStr for Lineage {
     }
 }
 
-/// Marks as they are stored and sent: `RESOURCE=MARK` each.
+/// Formats each mark as `RESOURCE=MARK` for storage and transmission.
 pub(crate) fn marks_as_texts(marks: &Marks) -> Vec<String> {
     let text = |(resource, mark)| format!("{resource}={mark}");
     marks.iter().map(text).collect()
 }
 
-/// The reverse of [`marks_as_texts`].
+/// Parses the output of [`marks_as_texts`].
 pub(crate) fn marks_of_texts(texts: &[String]) -> Result<Marks, String> {
     let parse = |text: &String| {
         let (resource, mark) = text.split_once('=').ok_or("names no resource")?;

@@ -1,27 +1,28 @@
-//! Replicated groups: what each node does with its copy, so that no old copy is ever promoted.
+//! Decides what each node does with its copy of a replicated group, so that a stale copy is never
+//! promoted.
 //!
 //! ```text
-//!   lost          writes wait ─► entry without that copy ─► writes continue
-//!   promoted      leave the old primary ─► check ─► closed primary ─► others continue ─► entry ─► open
-//!   caught up     follow ─► every write waits for the copy ─► it has everything ─► entry with it
-//!   stopped       stop ─► ask the others how far they are ─► entry with that mark
+//!   lost       writes wait ─► entry without that copy ─► writes continue
+//!   promoted   detach ─► check ─► closed primary ─► others continue ─► entry ─► open
+//!   caught up  follow ─► every write waits for the copy ─► copy is complete ─► entry with it
+//!   stopped    stop ─► ask the others for their positions ─► entry with that mark
 //! ```
 //!
-//! The log holds a [record](crate::views::Copies) of the current copies, and the planner gives the
-//! group only to their nodes. Each node has one [`Steward`] for each group that it keeps a copy of.
-//! The steward knows no type of resource: a driver describes each copy as an [`Inspection`], and
-//! carries out one [`Action`] before it inspects again. A type that cannot start closed has its
-//! entry before the promotion.
+//! The log holds a [record](crate::views::Copies) of the current copies, and the planner assigns
+//! the group only to their nodes. Each node has one replica controller ([`Steward`]) for each group
+//! that it keeps a copy of. The controller is independent of the resource type: a driver describes
+//! each copy as an [`Inspection`], and carries out one [`Action`] before it inspects again. For a
+//! type that cannot start closed, the entry precedes the promotion.
 //!
 //! Invariants:
-//! * every write waits for each copy that the record names, and for each that an open or abandoned
-//!   [`Question`] would add;
+//! * every write waits for each copy that the record names, and for each that a pending or
+//!   abandoned [`Question`] would add;
 //! * writes stop waiting for a copy only after a new entry without it, even if the record does not
-//!   name it: that entry makes every earlier question void;
-//! * a primary opens only after an entry that names no other copies than those that have continued
-//!   with it, and a start that never opened gives the earlier record back;
+//!   name it, because that entry invalidates every earlier request;
+//! * a primary opens only after an entry that names only copies that have continued with it, and a
+//!   start that never opened restores the earlier record;
 //! * every copy that the record names contains its [`Mark`], and one that does not is not promoted;
-//! * a copy gives up data only for an open primary, and only while the record does not name it.
+//! * a copy discards data only for an open primary, and only while the record does not name it.
 //!
 //! Under a [`Quorum`](crate::views::Quorum), writes wait for only some of the named copies, and
 //! enough of them are compared before one is promoted.
@@ -48,29 +49,29 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Duty {
     /// This node.
     pub me: String,
-    /// The node that has the group.
+    /// The group's current assignment.
     pub assignment: Option<Assignment>,
-    /// The record; none before the group's first start.
+    /// The record of current copies, or `None` before the group's first start.
     pub record: Option<Copies>,
     /// The log was recovered since the record was written.
     pub is_doubted: bool,
     /// An operator has chosen this node's copy, and it has not been promoted since.
     pub is_forced: bool,
-    /// This node has a lease, and its database is as new as that lease.
+    /// Whether this node has a lease and its database has reached that lease's position.
     pub is_fresh: bool,
-    /// The other nodes whose copies may be current: they are heard, not leaving and not
-    /// asynchronous.
+    /// The other nodes whose copies may be current: reachable, not leaving and not asynchronous.
     pub present: BTreeSet<String>,
     /// What the other nodes have reported of their copies. It matters only before the first start.
     pub others: Others,
     /// The name of the group.
     pub group: String,
-    /// The other nodes whose programs say how far their copies are, and can continue with a closed
+    /// The other nodes whose version can report a copy's position and continue with a closed
     /// primary.
     pub answering: BTreeSet<String>,
     /// The cluster's protocol level allows marks in the record.
     pub keeps_marks: bool,
-    /// The last entry is old enough for another one that only moves the marks.
+    /// Whether enough time has passed since the last entry to write one that only advances the
+    /// marks.
     pub is_mark_due: bool,
     /// How many standbys have to confirm a write; `None` for all that are current.
     pub acks: Option<usize>,
@@ -84,60 +85,61 @@ pub enum Others {
     Unknown,
     /// All other copies are empty.
     Empty,
-    /// This node has data.
+    /// The named node has data.
     DataOn(String),
 }
 
 /// This node's copy of one resource, as its driver finds it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Look {
-    /// What it holds.
+    /// The state of the copy's data.
     pub data: Data,
-    /// What it does.
+    /// The copy's replication role.
     pub role: Role,
     /// The resource is starting, and waits for the permission to promote.
     pub wants_promotion: bool,
-    /// Of a primary: the other copies by their nodes. It has to list every copy that writes wait
-    /// for. One that is missing is [`Link::Apart`].
+    /// On a primary, the links to the other copies, by node. Must include every copy that writes
+    /// wait for. A missing entry means [`Link::Apart`].
     pub links: BTreeMap<String, Link>,
 }
 
-/// What a copy holds. Only the record knows whether that is current.
+/// The state of a copy's data. Only the record determines whether it is current.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Data {
-    /// Its disk has failed, or it knows that it is old. It may lack writes although the record names it.
+    /// The copy's disk has failed, or the copy is known to be outdated. It may lack writes even if
+    /// the record names it.
     Failed,
-    /// Nothing.
+    /// No data.
     Empty,
-    /// A mixture of old and new data, because it is being filled.
+    /// A mixture of old and new data during resynchronisation.
     Partial,
-    /// Consistent data of some moment.
+    /// Consistent data from some point in time.
     Whole,
 }
 
-/// What a copy does.
+/// The replication role of a copy.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Role {
-    /// It is connected to nothing.
+    /// Disconnected.
     Apart,
-    /// It follows the primary of this assignment; none if it is only left connected.
+    /// Following the primary of this assignment, or `None` if merely still connected.
     Follows(Option<Position>),
-    /// It takes writes.
+    /// Accepting writes.
     Primary,
 }
 
-/// How another copy stands with the primary, from the worst to the best.
+/// The state of another copy relative to the primary, ordered from worst to best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Link {
-    /// Writes wait for it, and it does not take them.
+    /// Writes wait for the copy, but it does not accept them.
     Lost,
-    /// Writes do not wait for it, and it is absent or far behind.
+    /// Writes do not wait for the copy, which is absent or far behind.
     Apart,
-    /// Writes do not wait for it, and it has caught up.
+    /// Writes do not wait for the copy, which has caught up.
     Ready,
-    /// Writes wait for it, but it may lack earlier ones.
+    /// Writes wait for the copy, which may lack earlier writes.
     Awaited,
-    /// Writes wait for it, and it has all earlier ones.
+    /// Writes wait for the copy, which has all earlier writes.
     Current,
 }
 
@@ -149,13 +151,13 @@ impl Link {
     }
 }
 
-/// A request for another record.
+/// A request to update the record of current copies.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Question {
-    /// The assignment under which the node asks.
+    /// The requesting node's assignment.
     #[n(0)]
     pub assignment: Position,
-    /// The record that it has read.
+    /// The position of the record that the request is based on.
     #[n(1)]
     pub read: Option<Position>,
     /// The whole new set, sorted.
@@ -166,13 +168,13 @@ pub struct Question {
 /// An [`Action`] for a driver that uses [`Steward::next`]. A number is the index of a [`Look`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Step {
-    /// Send this to the owner, and report its answer with [`Steward::answered`].
+    /// Send this request to the owner, and pass the reply to [`Steward::answered`].
     Ask(Question),
-    /// Make the first data of a new group.
+    /// Initialise the data of a new group.
     Create(usize),
-    /// Become a standby of the node that has the group, giving up whatever differs from it.
+    /// Become a standby of the group's node, discarding any divergent data.
     Follow(usize),
-    /// Drop every connection without notice, and end a primary without acknowledging a write.
+    /// Drop every connection without notice, and stop a primary without acknowledging any write.
     Part(usize),
     /// From now on writes wait for exactly these copies.
     WaitFor(usize, BTreeSet<String>),

@@ -1,4 +1,5 @@
-//! The start of a resource on the node that has the group: its checks, its entry and its opening.
+//! Starts a replicated resource on the group's node: checks the copy, logs an entry and opens the
+//! primary.
 
 use super::steward::{Entry, Plan};
 use super::tending::{holds_writes, marks, releases, takes_writes};
@@ -9,10 +10,10 @@ use std::time::Duration;
 
 /// A closed primary waits this long for the other current copies to continue.
 const CONTINUE_WITHIN: Duration = Duration::from_secs(5);
-/// A node that is heard says within this time how far its copy has come.
+/// How long to wait for a reachable node to report its copy's position.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 
-/// Why a start does not go on.
+/// Why a start cannot proceed.
 enum Halt {
     Wait,
     Refuse(String),
@@ -30,7 +31,7 @@ fn plan_of(index: usize, planned: Result<Plan, Halt>) -> Option<Plan> {
     }
 }
 
-/// A resource of the group wants its copy promoted.
+/// Plans the next step if a resource is waiting for its copy to be promoted.
 pub(super) fn promotion(duty: &Duty, mine: &Assignment, copies: &[Inspection]) -> Option<Plan> {
     let index = copies.iter().position(|copy| copy.look.wants_promotion)?;
     plan_of(index, promote(duty, mine, copies, index))
@@ -43,7 +44,7 @@ fn promote(
     index: usize,
 ) -> Result<Plan, Halt> {
     may_start(duty, mine)?;
-    // The entry speaks for all resources, so each has to be whole and cut off from the old primary.
+    // The entry covers all resources, so each must be consistent and detached from the old primary.
     for (index, copy) in copies.iter().enumerate() {
         match (copy.look.data, &duty.others) {
             (Data::Whole, _) => {}
@@ -83,7 +84,8 @@ fn promote(
     Ok(Plan::Start(index, entry, actions))
 }
 
-/// A primary runs, and is closed. `recorded` is the copy whose start the last entry has recorded.
+/// Plans the next step for a closed primary. `recorded` is the copy whose start the last entry
+/// recorded.
 pub(super) fn opening(
     duty: &Duty,
     mine: &Assignment,
@@ -154,8 +156,8 @@ fn may_start(duty: &Duty, mine: &Assignment) -> Result<(), Halt> {
     Ok(())
 }
 
-/// The current copies that a copy which is no primary yet is still connected to, with equal data.
-/// Empty if it has any other connection.
+/// Returns the current copies with identical data that a not yet promoted copy is still connected
+/// to. Empty if it has any other connection.
 fn connected(duty: &Duty, copy: &Inspection) -> BTreeSet<String> {
     let is_kept = |(node, link): (&String, &Link)| {
         let is_named = duty.record.as_ref().is_some_and(|one| one.names(node));
@@ -168,7 +170,8 @@ fn connected(duty: &Duty, copy: &Inspection) -> BTreeSet<String> {
     }
 }
 
-/// The entry for a start that these copies have continued with, and its copies on other nodes.
+/// Builds the entry for a start that `others` have continued with. Also returns the entry's copies
+/// on other nodes.
 fn entry_of(
     duty: &Duty,
     copies: &[Inspection],
@@ -186,7 +189,7 @@ fn entry_of(
     (entry, others)
 }
 
-/// The copy is the data that the record speaks of.
+/// Checks that the copy contains the record's mark.
 fn has_mark(duty: &Duty, record: &Copies, copy: &Inspection) -> Result<(), Halt> {
     let Some(mark) = record.marks.get(&copy.resource) else {
         return Ok(());
@@ -202,7 +205,7 @@ fn has_mark(duty: &Duty, record: &Copies, copy: &Inspection) -> Result<(), Halt>
     })
 }
 
-/// No other current copy that can be asked may have an acknowledged write that this one lacks.
+/// Checks that no reachable current copy may have an acknowledged write that this copy lacks.
 fn is_furthest(duty: &Duty, record: &Copies, copy: &Inspection) -> Result<(), Halt> {
     let mark = record.marks.get(&copy.resource);
     let Some((mark, own)) = mark.zip(copy.lineage.as_ref()) else {

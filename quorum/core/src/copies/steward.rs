@@ -1,4 +1,4 @@
-//! The decisions of one node about its copies of one group.
+//! The replica controller, which decides what one node does with its copies of one group.
 
 use super::{
     Action, Data, Duty, Inspection, Link, Look, Marks, Phase, Proposal, Question, Role, Step,
@@ -8,25 +8,26 @@ use crate::ids::Position;
 use crate::views::{Copies, Quorum};
 use std::collections::BTreeSet;
 
-/// Decides for one node and one group. It keeps nothing that has to survive a restart.
+/// The replica controller for one group on one node. It has no state that must survive a restart.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Steward {
-    /// The only question whose answer counts, and what its entry allows.
+    /// The pending request and the actions that its entry allows. Replies to other requests are
+    /// ignored.
     open: Option<(Question, Vec<Action>, Option<Start>)>,
-    /// The assignment and the position of the last entry that this node has asked for. An older
-    /// database would only ask in vain.
+    /// The assignment and position of the last entry that this node requested. A request based on
+    /// an older database would be refused.
     recorded: Option<(Position, Position)>,
-    /// The start that this entry has recorded, until it opens.
+    /// The start recorded by the last entry, until the primary opens.
     start: Option<Start>,
 }
 
-/// A start that has not opened.
+/// A start whose primary has not opened yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Start {
     index: usize,
-    /// The record from before it, which stays true while nothing is acknowledged.
+    /// The record from before the start, which remains valid until a write is acknowledged.
     found: Option<Entry>,
-    /// The start has failed, and writes wait for the copies of `found` again.
+    /// Whether the start failed and writes wait for the copies in `previous` again.
     is_rearmed: bool,
 }
 
@@ -47,7 +48,7 @@ impl Entry {
         }
     }
 
-    /// Its copies on other nodes than this one.
+    /// Returns the entry's copies on nodes other than `me`.
     pub(super) fn besides(&self, me: &str) -> BTreeSet<String> {
         let others = self.current.iter().filter(|node| *node != me);
         others.cloned().collect()
@@ -56,15 +57,15 @@ impl Entry {
 
 pub(super) enum Plan {
     Now(Action),
-    /// These actions follow this entry.
+    /// Log the entry, then perform the actions.
     After(Entry, Vec<Action>),
-    /// The same for the entry that records the start of this copy.
+    /// Like `After`, for the entry that records the start of the copy with this index.
     Start(usize, Entry, Vec<Action>),
 }
 
 impl Steward {
-    /// The next action, if any. The driver has finished all earlier actions before it inspected
-    /// the copies.
+    /// Returns the next action, if any. The driver must have finished all earlier actions before
+    /// inspecting the copies.
     pub fn decide(&mut self, duty: &Duty, copies: &[Inspection]) -> Option<Action> {
         let mine = duty.assignment.as_ref().filter(|one| one.node == duty.me);
         let at = mine.map(|mine| mine.at);
@@ -77,7 +78,7 @@ impl Steward {
         if self.open.is_some() || self.recorded.is_some_and(is_behind) && !duty.is_doubted {
             return None;
         }
-        // An operator has changed the record, or an abandoned question has.
+        // An operator or an abandoned request has changed the record.
         if self.recorded != at.zip(read) || duty.is_doubted {
             self.start = None;
         }
@@ -112,8 +113,9 @@ impl Steward {
         }))
     }
 
-    /// The owner has answered a question: with its durable entry, or with a refusal. Returns the
-    /// actions that the entry allows. The driver finishes or abandons them before it decides again.
+    /// Handles the owner's reply: the position of the durable entry, or `None` for a refusal.
+    /// Returns the actions that the entry allows, which the driver must finish or abandon before it
+    /// calls `decide` again.
     pub fn recorded(&mut self, question: &Question, entry: Option<Position>) -> Vec<Action> {
         let open = self.open.take_if(|(open, ..)| open == question);
         let Some(((_, actions, start), entry)) = open.zip(entry) else {
@@ -123,7 +125,7 @@ impl Steward {
         actions
     }
 
-    /// Stops waiting for an answer. The question may still reach the owner.
+    /// Stops waiting for a reply. The request may still reach the owner.
     pub fn give_up(&mut self) {
         self.open = None;
     }
@@ -139,14 +141,14 @@ impl Steward {
         self.decide(duty, &copies)?.into_step()
     }
 
-    /// [`Self::recorded`] for a question from [`Self::next`].
+    /// Like [`Self::recorded`], for a request from [`Self::next`].
     pub fn answered(&mut self, question: &Question, entry: Option<Position>) -> Vec<Step> {
         let actions = self.recorded(question, entry).into_iter();
         actions.filter_map(Action::into_step).collect()
     }
 
     fn new_start(&self, index: usize, duty: &Duty, copies: &[Inspection]) -> Start {
-        // Among several resources, one that opens by itself could write between two inspections.
+        // With several resources, one that opens automatically could write between two inspections.
         let is_closed = |copy: &Inspection| copy.starts_closed && !copy.is_open();
         let is_quiet = copies.len() == 1 || copies.iter().all(is_closed);
         let earlier = self.start.as_ref().filter(|_| copies[index].starts_closed);
@@ -159,7 +161,7 @@ impl Steward {
         }
     }
 
-    /// A start that was recorded has failed before it opened, so the earlier record comes back.
+    /// Restores the earlier record if a recorded start failed before it opened.
     fn giving_back(&mut self, duty: &Duty, copies: &[Inspection]) -> Option<Plan> {
         let start = self.start.as_mut()?;
         let copy = copies.get(start.index)?;
@@ -174,7 +176,7 @@ impl Steward {
         let present = duty.record.as_ref().map(Entry::of);
         let found = start.found.clone().filter(|_| has_failed);
         let found = found.filter(|found| Some(found) != present.as_ref())?;
-        // A server that somebody starts by hand has to wait for every copy that the record names.
+        // A manually started server must wait for every copy that the record names.
         if copy.starts_closed && !std::mem::replace(&mut start.is_rearmed, true) {
             let others = found.besides(&duty.me);
             return Some(Plan::Now(Action::WaitFor(start.index, others)));
@@ -184,9 +186,9 @@ impl Steward {
     }
 }
 
-/// The group is elsewhere, or nowhere.
+/// Decides for a group that is unassigned or assigned to another node.
 fn stand_by(duty: &Duty, copies: &[Inspection]) -> Option<Action> {
-    // An old database may not know that the group runs here.
+    // An outdated database may not show that the group runs here.
     if !duty.is_fresh {
         return None;
     }
@@ -219,8 +221,8 @@ fn stand_by(duty: &Duty, copies: &[Inspection]) -> Option<Action> {
         };
         return copies.iter().position(can_continue).map(Action::Continue);
     }
-    // Following destroys what differs, so the primary's own entry has to call this copy stale, and
-    // the primary has to be open: until then it may give the earlier record back.
+    // Following destroys divergent data, so the primary's own entry must mark this copy as stale.
+    // The primary must also be open, because until then it may restore the earlier record.
     let is_invited = record.at > assignment.at;
     let is_invited = is_invited && copies.iter().all(|copy| copy.closed_primary.is_none());
     let is_apart = |Inspection { look, .. }: &Inspection| {

@@ -1,4 +1,5 @@
-//! Keeps the record and the writes of open primaries in step with the other copies.
+//! Reconciles the record, and the copies that an open primary's writes wait for, with the state of
+//! the standbys.
 
 use super::steward::{Entry, Plan};
 use super::{Action, Data, Duty, Inspection, Link, Marks, Phase, Role};
@@ -6,7 +7,7 @@ use crate::views::{Copies, Quorum};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// An orderly stop waits this long for the positions of the other copies.
+/// How long a clean stop waits for the positions of the other copies.
 const STOP_WITHIN: Duration = Duration::from_secs(1);
 
 pub(super) fn tending(duty: &Duty, copies: &[Inspection]) -> Option<Plan> {
@@ -48,7 +49,7 @@ pub(super) fn tending(duty: &Duty, copies: &[Inspection]) -> Option<Plan> {
         .or_else(|| advance(duty, record, entry))
 }
 
-/// A primary has stopped in good order: the mark moves behind its last acknowledged write.
+/// Advances the mark past the last acknowledged write of a primary that has stopped cleanly.
 pub(super) fn stopping(duty: &Duty, copies: &[Inspection]) -> Option<Plan> {
     let index = copies.iter().position(|one| one.phase == Phase::Stopped)?;
     let (copy, finish) = (&copies[index], Some(Plan::Now(Action::Finish(index))));
@@ -77,20 +78,20 @@ pub(super) fn stopping(duty: &Duty, copies: &[Inspection]) -> Option<Plan> {
     Some(Plan::After(entry, vec![Action::Finish(index)]))
 }
 
-/// Whether every write of every open primary goes to this copy.
+/// Returns whether every write of every open primary reaches the copy on `node`.
 pub(super) fn takes_writes(duty: &Duty, copies: &[Inspection], node: &str) -> bool {
     let mut primaries = copies.iter().filter(|copy| copy.is_open());
     duty.present.contains(node) && primaries.all(|copy| copy.link(node) >= Link::Awaited)
 }
 
-/// Whether the writes of this primary wait for a copy that does not take them.
+/// Returns whether this primary's writes are blocked on a copy that does not accept them.
 pub(super) fn holds_writes(duty: &Duty, copy: &Inspection) -> bool {
     copy.look.links.iter().any(|(node, link)| {
         *link == Link::Lost || link.is_awaited() && !duty.present.contains(node)
     })
 }
 
-/// Lets the writes of every primary wait for these copies only.
+/// Returns the actions that make every primary's writes wait only for `others`.
 pub(super) fn releases(copies: &[Inspection], others: &BTreeSet<String>) -> Vec<Action> {
     let all = copies.iter().enumerate();
     let primaries = all.filter(|(_, copy)| copy.look.role == Role::Primary);
@@ -98,8 +99,8 @@ pub(super) fn releases(copies: &[Inspection], others: &BTreeSet<String>) -> Vec<
     primaries.map(release).collect()
 }
 
-/// The marks for an entry with these copies. Only the start of a resource gives it its first mark,
-/// because only then every copy is known to have its history.
+/// Returns the marks for an entry with these copies. A resource gets its first mark only at a
+/// start, because only then is every copy known to have its history.
 pub(super) fn marks(
     duty: &Duty,
     copies: &[Inspection],
@@ -136,14 +137,14 @@ fn entry_of(duty: &Duty, copies: &[Inspection], current: BTreeSet<String>) -> En
     }
 }
 
-/// Records marks that have moved: at once if they are under another start, and else when due.
+/// Records advanced marks: immediately if they belong to a new start, and otherwise when due.
 fn advance(duty: &Duty, record: &Copies, entry: Entry) -> Option<Plan> {
     let starts = |marks: &Marks| Vec::from_iter(marks.values().map(|mark| mark.start));
     let is_due = duty.is_mark_due || starts(&entry.marks) != starts(&record.marks);
     (is_due && entry.marks != record.marks).then_some(Plan::After(entry, Vec::new()))
 }
 
-/// Brings other copies back: first writes wait for them, then the record names them.
+/// Adds copies that have caught up: first writes wait for them, then the record names them.
 fn growth(duty: &Duty, record: &Copies, copies: &[Inspection]) -> Option<Plan> {
     let everywhere = |node: &str, least| {
         let mut all = copies.iter();
@@ -176,7 +177,8 @@ fn awaited(copy: &Inspection) -> BTreeSet<String> {
     awaited.map(|(node, _)| node.clone()).collect()
 }
 
-/// Writes wait for more standbys than they have to: first the entry, then they wait for fewer.
+/// Switches to a write quorum if writes wait for more standbys than required. The entry is logged
+/// before writes wait for fewer.
 fn into_quorum(duty: &Duty, copies: &[Inspection], entry: &Entry) -> Option<Plan> {
     let (standbys, acks) = (entry.besides(&duty.me), duty.acks?);
     let misses = u8::try_from(standbys.len().checked_sub(acks)?).ok()?;
@@ -193,8 +195,9 @@ fn into_quorum(duty: &Duty, copies: &[Inspection], entry: &Entry) -> Option<Plan
     Some(Plan::After(entry, vec![action]))
 }
 
-/// Every change under a quorum goes through a record without one: writes wait for all standbys
-/// that are left, those catch up, and only then an entry promises that they have every write.
+/// Plans under a write quorum. Every change passes through a record without a quorum: writes wait
+/// for all remaining standbys, those catch up, and only then does an entry state that they have
+/// every write.
 fn under_quorum(
     duty: &Duty,
     record: &Copies,
@@ -221,7 +224,7 @@ fn under_quorum(
     if is_as_wanted && staying == standbys && !duty.present.iter().any(is_ready) {
         return advance(duty, record, entry);
     }
-    // The entry also voids an abandoned question that promises more.
+    // The entry also invalidates any abandoned request that guarantees more.
     let gone = u8::try_from(standbys.len() - staying.len()).unwrap_or(u8::MAX);
     entry.quorum = Some(Quorum::new(&duty.me, quorum.misses.max(gone)));
     Some(Plan::After(entry, releases(copies, &staying)))

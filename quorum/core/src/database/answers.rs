@@ -1,4 +1,5 @@
-//! What the last requests were answered: a repeated request gets its first answer, and is not done twice.
+//! The replies to recent requests. A repeated request gets its original reply and is not applied
+//! twice.
 
 use super::sum::{self, Sum};
 use super::{Asked, Refusal};
@@ -7,30 +8,30 @@ use crc32fast::Hasher;
 use minicbor::{Decode, Encode};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The answer to a request, which is a record itself.
+/// The reply to a request, which is itself a log record.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Answer {
-    /// The record.
+    /// The position of the record.
     #[n(0)]
     pub position: Position,
-    /// Why it was refused; none when it was done.
+    /// Why the request was refused, or `None` if it succeeded.
     #[n(1)]
     pub refusal: Option<Refusal>,
-    /// Did anything have to change?
+    /// Whether the request changed anything.
     #[n(2)]
     pub changed: bool,
 }
 
-/// What a database knows of a request.
+/// The result of looking up a request in the reply cache.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Known {
-    /// Nothing: it is new.
+    /// The request is new.
     New,
-    /// This was its answer.
+    /// The request already got this reply.
     Answered(Answer),
-    /// The id came with another question, or from another caller.
+    /// The id was already used with different content or by another caller.
     OtherQuestion,
-    /// Its answer may have been forgotten: nobody can tell whether it was done.
+    /// The reply may have been evicted, so it is unknown whether the request was applied.
     TooOld,
 }
 
@@ -43,7 +44,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// As bytes, at most.
+    /// Returns an upper bound on the encoded size in bytes.
     pub(super) fn bytes(&self) -> usize {
         let text = self.answer.refusal.as_ref().map_or(0, |r| r.text.len());
         ENTRY_BYTES + text
@@ -68,24 +69,25 @@ impl Entry {
     }
 }
 
-/// An entry without the text of its refusal.
+/// Maximum encoded size of an entry in bytes, excluding its refusal text.
 const ENTRY_BYTES: usize = 96;
 
-/// The answers of the last places.
+/// The replies of the most recent transactions.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Answers {
     by_place: VecDeque<Entry>,
     places: BTreeMap<RequestId, u64>,
     bytes: usize,
     sum: Sum,
-    /// Answers at this place and below it are forgotten.
+    /// The highest log index whose reply has been evicted.
     forgotten: u64,
 }
 
 impl Answers {
-    /// As many places back answers are remembered.
+    /// Number of most recent transactions whose replies are kept.
     pub(super) const PLACES: u64 = 4096;
-    /// As many bytes of them, so that a checkpoint has room for them beside the values.
+    /// Maximum total size of the replies in bytes, so that they fit into a checkpoint with the
+    /// values.
     pub(super) const BYTES_MAX: usize = 900 * 1024;
 
     pub(super) const fn sum(&self) -> Sum {
@@ -106,7 +108,8 @@ impl Answers {
         sum
     }
 
-    /// Answers that stand in the order of their places, behind what is forgotten and up to the newest place; else nothing.
+    /// Builds a cache from decoded entries. Returns `None` unless their indexes are strictly
+    /// increasing, above `forgotten` and at most `newest`.
     pub(super) fn of(forgotten: u64, entries: Vec<Entry>, newest: u64) -> Option<Self> {
         let mut answers = Self {
             forgotten,
@@ -136,7 +139,7 @@ impl Answers {
         self.by_place.push_back(entry);
     }
 
-    /// The newest place is this one now.
+    /// Evicts the replies that are too old relative to `newest` or that exceed the size limit.
     pub(super) fn forget_before(&mut self, newest: u64) {
         self.forgotten = self.forgotten.max(newest.saturating_sub(Self::PLACES));
         while let Some(oldest) = self.by_place.front()
@@ -156,7 +159,8 @@ impl Answers {
 
     pub(super) fn to(&self, asked: &Asked) -> Known {
         let Some(place) = self.places.get(&asked.id) else {
-            // Whoever asked first when the newest place was forgotten by now may have been answered there.
+            // If the request was first sent before the eviction point, its reply may have been
+            // evicted.
             let too_old = asked.id.known.place < self.forgotten;
             return if too_old { Known::TooOld } else { Known::New };
         };

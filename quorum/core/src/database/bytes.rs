@@ -1,11 +1,13 @@
-//! A whole copy as bytes: a checkpoint, a snapshot for a node that is far behind, a node's file.
+//! The encoding of a whole replica, used for checkpoints, snapshots for lagging nodes, and each
+//! node's local file.
 //!
 //! ```text
 //!   [format, cluster, position, values, epochs, [forgotten, answers], digest]   CBOR
-//!   checksum over all of that                                                   4 bytes, the highest first
+//!   checksum of the above                                        4 bytes, big-endian
 //! ```
 //!
-//! The checksum tells damaged bytes; the digest tells a copy that was wrong in memory already when it was written.
+//! The checksum detects corrupt bytes. The digest detects a replica that was already corrupt in
+//! memory when it was written.
 
 use super::answers::{Answers, Entry};
 use super::epochs::{EpochStart, Epochs};
@@ -17,28 +19,28 @@ use minicbor::decode::Error;
 use minicbor::{Decode, Decoder, Encode, Encoder};
 use std::collections::BTreeMap;
 
-/// The version of these bytes.
+/// The version of the encoding.
 const FORMAT: u8 = 1;
 
-/// Why bytes are no copy of a database, or no record of one.
+/// An error from decoding a replica or a log record.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Damaged {
-    /// They end too early.
+    /// The input is truncated.
     #[error("it is cut short")]
     Cut,
-    /// They are more than there ever are.
+    /// The input exceeds the maximum size.
     #[error("it is longer than any that this program writes")]
     TooLong,
-    /// The checksum at their end is another.
+    /// The trailing checksum does not match.
     #[error("its checksum is wrong")]
     Checksum,
-    /// They are whole, and say nothing that this program understands.
+    /// The input is intact, but this version cannot parse it.
     #[error("it cannot be read: {0}")]
     Form(String),
 }
 
 impl Database {
-    /// The whole copy as bytes.
+    /// Encodes the whole replica.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = crate::wire::to_bytes(self);
@@ -47,10 +49,10 @@ impl Database {
         bytes
     }
 
-    /// The copy in these bytes.
+    /// Decodes a replica.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// If the input is truncated, too long, corrupt or malformed.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, Damaged> {
         if bytes.len() > Self::SNAPSHOT_BYTES_MAX {
             return Err(Damaged::TooLong);

@@ -1,20 +1,20 @@
-//! The epochs that a database has been through: by them a copy tells whether it knows a position.
+//! A database's epoch history, which determines whether a position belongs to that database.
 
 use super::sum::{self, Sum};
 use crate::ids::{Epoch, NodeNumber, Position};
 use crc32fast::Hasher;
 use minicbor::{Decode, Encode};
 
-/// Where an epoch began, and whose it was.
+/// The start and owner of an epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct EpochStart {
-    /// Its number.
+    /// The epoch number.
     #[n(0)]
     pub number: Epoch,
-    /// Random bits: a cloned machine's epoch of the same number has others.
+    /// Random bits that distinguish this epoch from one with the same number on a cloned machine.
     #[n(1)]
     pub mark: u64,
-    /// The place of its first transaction.
+    /// The log index of the epoch's first transaction.
     #[n(2)]
     pub first: u64,
     /// The owner.
@@ -33,30 +33,30 @@ impl EpochStart {
     }
 }
 
-/// Where a copy stands, so that another can tell whether both are of one history: the epochs of two clones of a machine
-/// may have one number, and never one mark.
+/// A replica's position and epoch mark, from which another replica can determine whether they share
+/// a history. Epochs on two clones of a machine may have the same number, but never the same mark.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Encode, Decode)]
 pub struct Standing {
-    /// The last transaction that it has.
+    /// The position of the replica's last transaction.
     #[n(0)]
     pub position: Position,
-    /// The mark of that one's epoch; 0 before the first.
+    /// The mark of that transaction's epoch, or 0 before the first transaction.
     #[n(1)]
     pub mark: u64,
 }
 
-/// The last epochs, in order.
+/// The most recent epochs, in order.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Epochs {
     starts: Vec<EpochStart>,
     sum: Sum,
 }
 
-/// As many epochs are remembered.
+/// Number of epochs kept.
 const REMEMBERED: usize = 256;
 
 impl Epochs {
-    /// In order, and no more than are remembered; else nothing.
+    /// Builds the history, or returns `None` if the epochs are out of order or too many.
     pub(super) fn of(starts: Vec<EpochStart>) -> Option<Self> {
         let in_order = starts
             .windows(2)
@@ -92,8 +92,8 @@ impl Epochs {
         &self.starts
     }
 
-    /// The epoch that this position is of, if the position is one of this history, which ends at `newest`. An epoch from
-    /// before those that are remembered is taken at its word.
+    /// Finds the epoch of `position` in this history, which ends at index `newest`. A position
+    /// older than all retained epochs cannot be verified and is trusted.
     pub(super) fn of_position(&self, position: Position, newest: u64) -> Known {
         let Some(oldest) = self.starts.first() else {
             return Known::No;
@@ -120,13 +120,13 @@ impl Epochs {
     }
 }
 
-/// What the epochs say of a position.
+/// The result of looking up a position in the epoch history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Known {
-    /// It is of the epoch with this mark.
+    /// The position is in the epoch with this mark.
     Of(u64),
-    /// It is older than what is remembered.
+    /// The position is older than all retained epochs.
     Forgotten,
-    /// It is not of this history.
+    /// The position is not part of this history.
     No,
 }

@@ -7,72 +7,73 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
-/// The path of a value: names, separated by `/`.
+/// The path of a value: names separated by `/`.
 ///
-/// A name has letters, digits and `-_.:@+=`, so that a key can be typed in any shell, printed in any table, and put into any
-/// path of an address as it is.
+/// A name consists of letters, digits and `-_.:@+=`, so that a key needs no escaping in a shell, a
+/// table or a URL path.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Key(SmolStr);
 
-/// Why a text is no key.
+/// An error from parsing a key.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotAKey {
-    /// It is empty, or two `/` have nothing between them, or it begins or ends with one.
+    /// The key is empty, or has a leading, trailing or doubled `/`.
     #[error("a key is made of names with one \"/\" between them, such as groups/web/node")]
     EmptyName,
-    /// A character that no name may have.
+    /// A name contains this invalid character.
     #[error("a name in a key has letters, digits and -_.:@+= only, not {0:?}")]
     Character(char),
-    /// It is too long.
+    /// The key is too long.
     #[error("a key has at most {} bytes", Key::BYTES_MAX)]
     TooLong,
 }
 
 impl Key {
-    /// The longest key.
+    /// Maximum length of a key in bytes.
     pub const BYTES_MAX: usize = 512;
 
-    /// The key of these names.
+    /// Joins names into a key.
     ///
     /// # Errors
-    /// [`NotAKey`].
+    /// [`NotAKey`] if the result is not a valid key.
     pub fn of(names: &[&str]) -> Result<Self, NotAKey> {
         names.join("/").parse()
     }
 
-    /// The key as text.
+    /// Returns the key as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// The names that it is made of.
+    /// Returns the key's components.
     pub fn names(&self) -> impl DoubleEndedIterator<Item = &str> {
         self.0.split('/')
     }
 
-    /// What comes behind `above` and its `/`; `None` when this key is not below it.
+    /// Returns the part after `above` and its `/`, or `None` if this key is not below `above`.
     #[must_use]
     pub fn below(&self, above: &str) -> Option<&str> {
         self.0.strip_prefix(above)?.strip_prefix('/')
     }
 
-    /// Is it this key, or below it?
+    /// Returns whether this key equals `above` or is below it.
     #[must_use]
     pub fn is_at_or_below(&self, above: &str) -> bool {
         is_at_or_below(&self.0, above)
     }
 
-    /// Is this key an application's own? What the cluster does depends on none of them.
+    /// Returns whether the key belongs to an application. Such keys never affect the cluster's
+    /// behaviour.
     #[must_use]
     pub fn is_an_applications(key: &str) -> bool {
         is_at_or_below(key, "apps")
     }
 
-    /// Is this a name that a key may have? Names of groups, nodes and resources are such names.
+    /// Checks that `name` is a valid key component, as group, node and resource names must be.
     ///
     /// # Errors
-    /// [`NotAKey`].
+    /// [`NotAKey`] if the name is empty or has an invalid character.
     pub fn check_name(name: &str) -> Result<(), NotAKey> {
         if name.is_empty() {
             return Err(NotAKey::EmptyName);
@@ -88,7 +89,7 @@ const fn is_allowed(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b':' | b'@' | b'+' | b'=')
 }
 
-/// Is it this key, or below it?
+/// Returns whether `key` equals `above` or is below it.
 pub(crate) fn is_at_or_below(key: &str, above: &str) -> bool {
     key.strip_prefix(above)
         .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
@@ -101,7 +102,8 @@ impl FromStr for Key {
         if text.len() > Self::BYTES_MAX {
             return Err(NotAKey::TooLong);
         }
-        // Every node checks every key of every record, so the names are looked at one by one only to say what is wrong.
+        // Fast path, since every node checks every key of every record. Names are checked
+        // individually only to produce the error.
         let last = text.bytes().try_fold(b'/', |before, byte| {
             (is_allowed(byte) || byte == b'/' && before != b'/').then_some(byte)
         });
@@ -122,7 +124,7 @@ impl<C> Encode<C> for Key {
     }
 }
 
-/// What arrives is held to the same rules as what is typed.
+/// Validates decoded keys by the same rules as user input.
 impl<'b, C> Decode<'b, C> for Key {
     fn decode(
         d: &mut minicbor::Decoder<'b>,
@@ -134,7 +136,7 @@ impl<'b, C> Decode<'b, C> for Key {
     }
 }
 
-/// As text. A search makes many of these comparisons, and that of `SmolStr` is not inlined.
+/// Compares keys as strings. Lookups make many comparisons, and that of `SmolStr` is not inlined.
 impl Ord for Key {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {

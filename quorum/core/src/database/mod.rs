@@ -1,17 +1,22 @@
-//! The cluster's database: a tree of typed values that one order of transactions makes.
+//! The cluster database: a tree of typed values built by a totally ordered sequence of
+//! transactions.
 //!
 //! ```text
-//!   transaction ──follow──► tree of values, epochs, answers ──► the same on every node at the same position
+//!   transaction ──follow──► values, epochs, replies ──► equal on all nodes at one position
 //! ```
 //!
 //! Invariants:
-//! * a copy takes a transaction only behind the one that it follows, and only of its own cluster;
-//! * equal positions of one history mean equal contents, answers included: whoever applies a transaction judges nothing;
-//! * the tree has a bound, which the owner holds a change to before it writes it.
+//! * a replica accepts a transaction only directly after its predecessor, and only from its own
+//!   cluster;
+//! * equal positions in one history imply equal contents, including replies, because applying a
+//!   transaction involves no decisions;
+//! * the tree has a size limit, which the owner enforces before it writes a change.
 //!
-//! What the keys mean stands in the typed views, which a database keeps beside its values; nothing here knows a group from a node.
+//! The typed views, which a database caches with its values, give the keys their meaning. This
+//! module knows nothing about groups or nodes.
 //!
-//! A clone shares what has not changed since, so it costs next to nothing: whoever looks at a database gets one, and looks elsewhere.
+//! Clones share unchanged data and are cheap, so a reader can take a clone and inspect it
+//! elsewhere.
 
 mod answers;
 mod bytes;
@@ -39,7 +44,7 @@ use epochs::Epochs;
 use sum::Sum;
 use tree::Tree;
 
-/// A copy of the database.
+/// A replica of the database.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Database {
     cluster: Option<ClusterId>,
@@ -50,56 +55,57 @@ pub struct Database {
     kept: Kept,
 }
 
-/// Why a copy does not take a transaction.
+/// Why a replica rejects a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Misfit {
-    /// It is another cluster's.
+    /// The transaction belongs to another cluster.
     #[error("it belongs to cluster {found}, not to {wanted}")]
     OtherCluster {
-        /// Its cluster.
+        /// The transaction's cluster.
         found: ClusterId,
-        /// This one.
+        /// The replica's cluster.
         wanted: ClusterId,
     },
-    /// It follows another position than the copy has.
+    /// The transaction does not follow the replica's position.
     #[error("it follows {follows}, and the copy is at {copy}")]
     NotNext {
-        /// What it follows.
+        /// The position of the transaction's predecessor.
         follows: Position,
-        /// Where the copy is.
+        /// The replica's position.
         copy: Position,
     },
-    /// Its own position cannot come after the one before it.
+    /// The transaction's position is not a valid successor of its predecessor's.
     #[error("{0} cannot follow what it says that it follows")]
     Disorder(Position),
 }
 
 impl Database {
-    /// The bound of all values and their keys, in bytes. A checkpoint holds them beside the remembered answers.
+    /// Maximum total size of all keys and values in bytes. A checkpoint holds them as well as the
+    /// cached replies.
     pub const BYTES_MAX: usize = 3 * 1024 * 1024;
-    /// The longest copy as bytes, which is the longest checkpoint that a log takes: the values at their bound, and the
-    /// answers.
+    /// Maximum size of an encoded replica in bytes, which is also the largest checkpoint that a log
+    /// accepts. It covers the values at their limit and the cached replies.
     pub const SNAPSHOT_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-    /// The copy of a node that has never been in a cluster.
+    /// Creates the empty replica of a node that has never been in a cluster.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Whose it is; none before the first transaction.
+    /// Returns the cluster id, or `None` before the first transaction.
     #[must_use]
     pub const fn cluster(&self) -> Option<ClusterId> {
         self.cluster
     }
 
-    /// The last transaction that it has.
+    /// Returns the position of the last applied transaction.
     #[must_use]
     pub const fn position(&self) -> Position {
         self.position
     }
 
-    /// Where it stands, as it tells others.
+    /// Returns the position and epoch mark that this replica reports to other nodes.
     #[must_use]
     pub fn standing(&self) -> Standing {
         Standing {
@@ -108,26 +114,27 @@ impl Database {
         }
     }
 
-    /// How many bytes the values and their keys take.
+    /// Returns the total size of the keys and values in bytes.
     #[must_use]
     pub const fn bytes(&self) -> usize {
         self.tree.bytes()
     }
 
-    /// The epochs that it remembers.
+    /// Returns the retained epochs.
     #[must_use]
     pub fn epochs(&self) -> &[EpochStart] {
         self.epochs.as_slice()
     }
 
-    /// Is this position one of its history?
+    /// Returns whether `position` is part of this replica's history.
     #[must_use]
     pub fn knows(&self, position: Position) -> bool {
         position == Position::START
             || self.epochs.of_position(position, self.position.place) != epochs::Known::No
     }
 
-    /// How a copy at this position stands, if it is of this history and of an epoch that is remembered.
+    /// Returns the `Standing` of a replica at `position`, if that is in a retained epoch of this
+    /// history.
     #[must_use]
     pub fn standing_at(&self, position: Position) -> Option<Standing> {
         if position == Position::START {
@@ -139,7 +146,7 @@ impl Database {
         }
     }
 
-    /// Is a copy that stands there one of its history, and no further than it?
+    /// Returns whether a replica at `standing` shares this history and is not ahead of this one.
     #[must_use]
     pub fn includes(&self, standing: Standing) -> bool {
         match self
@@ -152,25 +159,27 @@ impl Database {
         }
     }
 
-    /// What stands at this key.
+    /// Returns the value at `key`.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&Value> {
         self.tree.values().get(key)
     }
 
-    /// The same with the key itself.
+    /// Returns the stored key and its value.
     #[must_use]
     pub fn get_key_value(&self, key: &str) -> Option<(&Key, &Value)> {
         let first = self.tree.values().from_key(key).next();
         first.filter(|(found, _)| found.as_str() == key)
     }
 
-    /// What stands below this key, in order; the keys are whole. All of it for an empty text.
+    /// Iterates in order over the entries below `above`, with full keys. An empty string selects
+    /// all entries.
     pub fn below<'a>(&'a self, above: &'a str) -> impl Iterator<Item = (&'a Key, &'a Value)> {
         self.tree.below(above)
     }
 
-    /// The names right below this key, in order, each once: the groups of `groups`.
+    /// Iterates in order over the distinct names directly below `above`, such as the group names
+    /// below `groups`.
     pub fn names_below<'a>(&'a self, above: &'a str) -> impl Iterator<Item = &'a str> {
         let mut last = None;
         self.below(above).filter_map(move |(key, _)| {
@@ -180,16 +189,17 @@ impl Database {
         })
     }
 
-    /// What it knows of this request.
+    /// Looks up a request in the reply cache.
     #[must_use]
     pub fn answer_to(&self, asked: &Asked) -> Known {
         self.answers.to(asked)
     }
 
-    /// Applies the transaction that comes next.
+    /// Applies the next transaction.
     ///
     /// # Errors
-    /// [`Misfit`]; the copy is as it was.
+    /// [`Misfit`] if the transaction is not the next one of this cluster. The replica is then
+    /// unchanged.
     pub fn follow(&mut self, transaction: &Transaction) -> Result<(), Misfit> {
         let (position, copy) = (transaction.position, self.position);
         if let Some(wanted) = self.cluster.filter(|id| *id != transaction.cluster) {
@@ -250,13 +260,14 @@ impl Database {
         effects.iter().for_each(|effect| self.tree.take(effect));
     }
 
-    /// What it says of its cluster. Only what has changed since somebody last asked is read for that.
+    /// Returns the typed views of the cluster. Only objects that changed since the last call are
+    /// parsed again.
     #[must_use]
     pub fn views(&self) -> &Views {
         self.kept.views(self)
     }
 
-    /// The same for whoever only looks, without the remembered answers: it is made at once.
+    /// Returns a cheap snapshot for readers, without the cached replies.
     #[must_use]
     pub fn picture(&self) -> Self {
         Self {
@@ -269,7 +280,8 @@ impl Database {
         }
     }
 
-    /// What it would be after these effects, still at its own position: to judge them by, never to keep.
+    /// Returns a snapshot with `effects` applied and the position unchanged. Use it only for
+    /// validation, and never store it.
     #[must_use]
     pub fn with(&self, effects: &[Effect]) -> Self {
         let mut trial = self.picture();
@@ -277,21 +289,22 @@ impl Database {
         trial
     }
 
-    /// How many bytes the values would take after these effects.
+    /// Returns the size in bytes that the values would have after `effects`.
     #[must_use]
     pub fn bytes_after(&self, effects: &[Effect]) -> usize {
         self.tree.bytes_after(effects)
     }
 
-    /// A checksum of everything that its transactions gave: two copies at one position have the same. It is kept up with
-    /// each of them, so it costs nothing to ask for.
+    /// Returns a checksum of the state that the transactions produced, which is equal for replicas
+    /// at the same position. It is maintained incrementally, so this call is cheap.
     #[must_use]
     pub fn digest(&self) -> u64 {
         let sums = [self.tree.sum(), self.epochs.sum(), self.answers.sum()];
         self.digest_with(sums, self.answers.forgotten())
     }
 
-    /// Does it hold what its transactions gave? Counts everything again: a bit that turned over in memory shows here.
+    /// Returns whether the contents match the digest. This recomputes all checksums, and so detects
+    /// bit flips in memory.
     #[must_use]
     pub fn is_sound(&self) -> bool {
         let (tree, epochs) = (self.tree.recount(), self.epochs.recount());
@@ -299,7 +312,8 @@ impl Database {
         self.digest() == self.digest_with(sums, self.answers.forgotten())
     }
 
-    /// Lets a bit of the memory turn over, for tests: the value at this key is another, and its sum knows of it or not.
+    /// Simulates memory corruption for tests by changing the value at `key`. The checksum is
+    /// updated only if `noticed` is set.
     #[doc(hidden)]
     pub fn go_wrong(&mut self, key: &Key, noticed: bool) {
         self.kept = Kept::default();

@@ -1,26 +1,27 @@
-//! [`Database::is_sound`] in steps of bounded work, for a thread that must not be held up.
+//! [`Database::is_sound`] in steps of bounded work, for a thread that must not block.
 //!
-//! It counts the database as it was at the first step. The values are shared with the database and not copied, so changes may go on
-//! between two steps.
+//! It verifies a snapshot taken at the start. The snapshot shares its values with the database
+//! instead of copying them, and changes may continue between steps.
 
 use super::answers::Entry;
 use super::sum::Sum;
 use super::tree::{entry_bytes, entry_sum};
 use super::{Database, Key};
 
-/// A step ends after this many bytes. With the longest value at its end it takes well below a millisecond.
+/// Number of bytes after which a step ends. Even if the largest value comes last, a step takes well
+/// under a millisecond.
 const STEP_BYTES: usize = 32 * 1024;
 
-/// A count that has begun.
+/// A checksum verification in progress.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Recount {
     database: Database,
     digest: u64,
     forgotten: u64,
-    /// The first value that is not counted yet.
+    /// The key of the next value to checksum.
     next: Option<Key>,
     values: Sum,
-    /// The remembered answers that are not counted yet.
+    /// The cached replies that remain to be checksummed.
     answers_left: Vec<Entry>,
     answers: Sum,
 }
@@ -38,7 +39,7 @@ impl Recount {
         }
     }
 
-    /// Counts a little more. After the last step it returns whether the database holds what its transactions gave.
+    /// Performs one step. After the last, returns whether the contents match the digest.
     pub(crate) fn step(&mut self) -> Option<bool> {
         let mut bytes = 0;
         if let Some(first) = self.next.take() {

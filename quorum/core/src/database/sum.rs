@@ -1,15 +1,16 @@
-//! Sums that tell whether two copies are equal, kept up with every change instead of being taken anew.
+//! Incremental checksums for comparing replicas.
 //!
 //! ```text
-//!   sum of a set = the numbers of its entries, added up: an entry that goes is taken off again
+//!   checksum of a set = sum of its entries' hashes; a removed entry is subtracted
 //! ```
 //!
-//! So the sum of a database costs nothing to read, and it says what the *records* gave. What stands in memory is counted
-//! again now and then, and before a checkpoint: when that gives another sum, the memory has gone wrong.
+//! A database's checksum is therefore free to read, and reflects what the *records* produced. It is
+//! recomputed from memory periodically and before a checkpoint. A mismatch indicates memory
+//! corruption.
 
 use crc32fast::Hasher;
 
-/// The sum of a set of entries, whatever their order.
+/// An order-independent checksum of a set of entries.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Sum(u64);
 
@@ -27,19 +28,21 @@ impl Sum {
     }
 }
 
-/// The number of an entry: both halves decide about every bit of it, so no exchange between two entries cancels out.
+/// Hashes an entry. Both name and content affect every bit, so swapping values between two entries
+/// does not cancel out.
 pub(super) fn entry(name: Hasher, content: Hasher) -> u64 {
     spread(u64::from(name.finalize()) << 32 | u64::from(content.finalize()))
 }
 
-/// One number from several, in their order.
+/// Combines several hashes in an order-dependent way.
 pub(super) fn all(parts: &[u64]) -> u64 {
     parts
         .iter()
         .fold(0, |sum, part| spread(sum.rotate_left(1) ^ spread(*part)))
 }
 
-/// Each bit that goes in changes about half of those that come out (the finalizer of SplitMix64).
+/// Mixes bits so that each input bit flips about half of the output bits (the SplitMix64
+/// finalizer).
 const fn spread(bits: u64) -> u64 {
     let bits = bits.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -134,7 +134,7 @@ fn a_copy_takes_only_what_comes_next() {
     assert_eq!(copy.follow(&skips), Err(Misfit::Disorder(skips.position)));
 }
 
-/// The same place was given twice: first in an epoch whose record the disk lost, then in the next one.
+/// The same log index is used twice: first by a record that the disk lost, then in the next epoch.
 #[test]
 fn a_position_of_a_lost_record_is_not_known() {
     let mut writer = Writer::new();
@@ -189,7 +189,7 @@ fn a_repeated_request_gets_its_first_answer_until_it_is_too_old() {
     assert_eq!(writer.copy.answer_to(&now), Known::New);
 }
 
-/// What a change would make of the size, held to what it makes of it, for effects that touch each other.
+/// Compares the predicted size with the actual size, for effects that overlap.
 #[test]
 fn the_size_after_a_change_is_known_before_it() {
     let mut writer = Writer::new();
@@ -211,7 +211,8 @@ fn the_size_after_a_change_is_known_before_it() {
     }
 }
 
-/// Two clones of a machine each begin an epoch of the same number: their positions are equal, and they are not.
+/// Two clones of a machine each start an epoch with the same number. Their positions are equal, but
+/// their histories differ.
 #[test]
 fn equal_positions_of_clones_are_told_apart_by_the_mark_of_their_epoch() {
     let one = Writer::new();
@@ -230,7 +231,7 @@ fn equal_positions_of_clones_are_told_apart_by_the_mark_of_their_epoch() {
     assert!(one.copy.includes(Database::new().standing()));
 }
 
-/// A node that was away for hundreds of owners is behind, and not ahead.
+/// A node that missed hundreds of epochs must count as behind, not ahead.
 #[test]
 fn a_position_from_before_the_remembered_epochs_is_taken_at_its_word() {
     let mut writer = Writer::new();
@@ -245,7 +246,7 @@ fn a_position_from_before_the_remembered_epochs_is_taken_at_its_word() {
     assert_eq!(again.as_ref(), Ok(&writer.copy));
 }
 
-/// Thousands of long refusals must not make a checkpoint that no log takes.
+/// Thousands of long refusals must not make a checkpoint too large for the log.
 #[test]
 fn a_copy_at_all_its_bounds_is_a_checkpoint_that_a_log_takes() {
     let mut writer = Writer::new();

@@ -1,39 +1,41 @@
-//! One change of the database, as the log keeps it and every node applies it.
+//! A database transaction, as stored in the log and applied by every node.
 
 use super::{Key, Value};
 use crate::ids::{ClusterId, NodeNumber, Position, RequestId};
 use minicbor::{Decode, Encode};
 
-/// One change: who asked for it, why, and its effects.
+/// A change with its requester, reason and effects.
 ///
-/// Whoever applies one judges nothing and reads no clock. Every question was answered by the owner that wrote it.
+/// Applying a transaction involves no validation and no clock. The owner that wrote it made all
+/// decisions.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Transaction {
-    /// Which cluster's.
+    /// The cluster that the transaction belongs to.
     #[n(0)]
     pub cluster: ClusterId,
-    /// Where it stands.
+    /// The transaction's position.
     #[n(1)]
     pub position: Position,
-    /// What it follows: a copy takes it only there.
+    /// The previous transaction's position. A replica must be there to accept this one.
     #[n(2)]
     pub previous: Position,
-    /// The owner's wall clock, in milliseconds since 1970: for people and for periods of hours, never for an order.
+    /// The owner's wall clock, in milliseconds since 1970. Used for display and for periods of
+    /// hours, never for ordering.
     #[n(3)]
     pub at_ms: u64,
-    /// The node that wrote it.
+    /// The node that wrote the transaction.
     #[n(4)]
     pub owner: NodeNumber,
-    /// Who asked for it: `anna@b`, or a part of the cluster itself such as `failover`.
+    /// The requester: a user such as `anna@b`, or a part of the cluster such as `failover`.
     #[n(5)]
     pub who: String,
-    /// Why, in a sentence for people.
+    /// A human-readable reason.
     #[n(6)]
     pub reason: String,
-    /// The request that it answers; none for what the cluster does by itself.
+    /// The originating request, or `None` for the cluster's automatic actions.
     #[n(7)]
     pub request: Option<Asked>,
-    /// What it is.
+    /// The transaction's payload.
     #[n(8)]
     pub what: What,
 }
@@ -41,31 +43,32 @@ pub struct Transaction {
 /// The request behind a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Asked {
-    /// Its id, by which a repetition is known.
+    /// The request id, used to detect retries.
     #[n(0)]
     pub id: RequestId,
-    /// A checksum over what was asked and by whom: an id that comes with another question is a mistake, and not a repetition.
+    /// A checksum of the request and its sender. Reusing an id with different content is an error,
+    /// not a retry.
     #[n(1)]
     pub content: u32,
 }
 
-/// What a transaction is.
+/// The payload of a transaction.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 #[non_exhaustive]
 pub enum What {
-    /// It changes these keys, in this order. Without an effect it says that nothing had to change.
+    /// Applies these effects in order. An empty list records that nothing had to change.
     #[n(0)]
     Change(#[n(0)] Vec<Effect>),
-    /// It refuses a request, for good: the same request gets this answer again.
+    /// Refuses a request permanently. A retry gets the same reply.
     #[n(1)]
     Refusal(#[n(0)] Refusal),
     /// An owner begins its epoch.
     #[n(2)]
     Epoch {
-        /// Random bits: two epochs of one number are told apart by them.
+        /// Random bits that distinguish two epochs with the same number.
         #[n(0)]
         mark: u64,
-        /// What changes with it.
+        /// The effects applied at the start of the epoch.
         #[n(1)]
         effects: Vec<Effect>,
     },
@@ -74,16 +77,16 @@ pub enum What {
 /// One effect of a transaction.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub enum Effect {
-    /// This value stands at this key.
+    /// Sets a key to a value.
     #[n(0)]
     Set(#[n(0)] Key, #[n(1)] Value),
-    /// Nothing stands at this key or below it.
+    /// Deletes a key and all keys below it.
     #[n(1)]
     Delete(#[n(0)] Key),
 }
 
 impl Effect {
-    /// Does it change anything beside what applications keep?
+    /// Returns whether the effect changes anything other than application keys.
     #[must_use]
     pub fn concerns_cluster(&self) -> bool {
         let (Self::Set(key, _) | Self::Delete(key)) = self;
@@ -94,19 +97,19 @@ impl Effect {
 /// Why a request was refused.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Refusal {
-    /// The exit code that `qctl` ends with.
+    /// The exit code for `qctl`.
     #[n(0)]
     pub code: u8,
-    /// What is wrong, and what can be done, for people.
+    /// A human-readable description of the problem and its remedy.
     #[n(1)]
     pub text: String,
 }
 
 impl Refusal {
-    /// The longest text: thousands of refusals are remembered.
+    /// Maximum length of the text in bytes. It is small because thousands of refusals are cached.
     pub const TEXT_BYTES_MAX: usize = 1024;
 
-    /// The same with a text that is not too long.
+    /// Truncates the text to the maximum length.
     #[must_use]
     pub fn cut(mut self) -> Self {
         let end = self.text.floor_char_boundary(Self::TEXT_BYTES_MAX);
@@ -116,10 +119,10 @@ impl Refusal {
 }
 
 impl Transaction {
-    /// The longest transaction, as bytes: one record of the log.
+    /// Maximum encoded size of a transaction in bytes, so that it fits into one log record.
     pub const BYTES_MAX: usize = 256 * 1024;
 
-    /// Its effects.
+    /// Returns the transaction's effects.
     #[must_use]
     pub fn effects(&self) -> &[Effect] {
         match &self.what {
@@ -128,7 +131,8 @@ impl Transaction {
         }
     }
 
-    /// Does it change anything beside what applications keep? What is read of nodes and groups stays as it is without that.
+    /// Returns whether the transaction changes anything other than application keys. If not, the
+    /// views of nodes and groups are unaffected.
     #[must_use]
     pub fn concerns_cluster(&self) -> bool {
         self.effects().iter().any(Effect::concerns_cluster)

@@ -1,4 +1,4 @@
-//! The values of a database by their keys, how many bytes they take, and their sum.
+//! The key-value map of a database, with its size and checksum.
 
 use super::sum::{self, Sum};
 use super::{Effect, Key, Value};
@@ -14,7 +14,7 @@ pub(super) struct Tree {
     sum: Sum,
 }
 
-/// What an entry takes beside its key and its value, at most: the bytes that say what they are and how long.
+/// Maximum encoding overhead per entry in bytes, for type tags and lengths.
 const ENTRY_BYTES: usize = 12;
 
 pub(super) fn entry_bytes(key: &Key, value: &Value) -> usize {
@@ -42,7 +42,7 @@ impl Tree {
         &self.values
     }
 
-    /// The sum of what stands here now, counted anew.
+    /// Recomputes the checksum from the current contents.
     pub(super) fn recount(&self) -> Sum {
         let mut sum = Sum::default();
         for (key, value) in &self.values {
@@ -62,7 +62,7 @@ impl Tree {
         tree
     }
 
-    /// What stands below this key; all of it for an empty text.
+    /// Iterates over the entries below `above`. An empty string selects all entries.
     pub(super) fn below<'a>(
         &'a self,
         above: &'a str,
@@ -71,7 +71,7 @@ impl Tree {
             .filter(move |(key, _)| above.is_empty() || key.below(above).is_some())
     }
 
-    /// What begins with this text.
+    /// Iterates over the entries whose key starts with `text`.
     fn from<'a>(&'a self, text: &'a str) -> impl Iterator<Item = (&'a Key, &'a Value)> {
         self.values
             .from_key(text)
@@ -115,10 +115,10 @@ impl Tree {
         self.sum.take_off(entry_sum(key, value));
     }
 
-    /// How many bytes it would take after these effects. Looks only at what they touch.
+    /// Returns the size in bytes after `effects`, visiting only the affected keys.
     pub(super) fn bytes_after(&self, effects: &[Effect]) -> usize {
         let mut bytes = self.bytes;
-        // What the keys that were touched take by now; 0: nothing stands there.
+        // The current size of each affected entry, or 0 if it is deleted.
         let mut touched: BTreeMap<&str, usize> = BTreeMap::new();
         for effect in effects {
             match effect {

@@ -1,32 +1,32 @@
-//! What stands at a key.
+//! Database values.
 
 use crc32fast::Hasher;
 use minicbor::{Decode, Encode};
 use std::fmt;
 
-/// A value of one of a few types, like those of the registry that this database replaces.
+/// A typed value, like those of the Windows registry that this database replaces.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 #[non_exhaustive]
 pub enum Value {
-    /// A text.
+    /// A string.
     #[n(0)]
     Text(#[n(0)] String),
     /// A number.
     #[n(1)]
     Number(#[n(0)] i64),
-    /// Yes or no.
+    /// A boolean.
     #[n(2)]
     Flag(#[n(0)] bool),
-    /// Texts in an order.
+    /// An ordered list of strings.
     #[n(3)]
     List(#[n(0)] Vec<String>),
-    /// Bytes, such as those of a file that travels with its resource.
+    /// Raw bytes, such as the files that follow a resource.
     #[n(4)]
     Bytes(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
 }
 
 impl Value {
-    /// What a person calls its type.
+    /// Returns a human-readable name of the value's type.
     #[must_use]
     pub const fn kind(&self) -> &'static str {
         match self {
@@ -38,7 +38,7 @@ impl Value {
         }
     }
 
-    /// How many bytes it takes, about: what the bound of the database counts.
+    /// Returns the approximate size in bytes, as counted against the database's limit.
     #[must_use]
     pub fn bytes(&self) -> usize {
         match self {
@@ -50,7 +50,7 @@ impl Value {
         }
     }
 
-    /// Its type and its bytes, for a sum that every version of the program has to give.
+    /// Hashes the value's type and content. The result must be the same in every version.
     pub(super) fn hash_into(&self, hasher: &mut Hasher) {
         let mut text = |text: &[u8]| {
             hasher.update(&(text.len() as u64).to_be_bytes());
@@ -73,7 +73,7 @@ impl Value {
         hasher.update(&[kind]);
     }
 
-    /// The text, if it is one.
+    /// Returns the string if the value is `Text`.
     #[must_use]
     pub fn text(&self) -> Option<&str> {
         if let Self::Text(text) = self {
@@ -83,7 +83,7 @@ impl Value {
         }
     }
 
-    /// The number, if it is one.
+    /// Returns the number if the value is a `Number`.
     #[must_use]
     pub const fn number(&self) -> Option<i64> {
         if let Self::Number(number) = self {
@@ -93,7 +93,7 @@ impl Value {
         }
     }
 
-    /// Yes or no, if it is that.
+    /// Returns the boolean if the value is a `Flag`.
     #[must_use]
     pub const fn flag(&self) -> Option<bool> {
         if let Self::Flag(flag) = self {
@@ -103,7 +103,7 @@ impl Value {
         }
     }
 
-    /// The list, if it is one.
+    /// Returns the strings if the value is a `List`.
     #[must_use]
     pub fn list(&self) -> Option<&[String]> {
         if let Self::List(texts) = self {
@@ -144,7 +144,7 @@ impl From<Vec<String>> for Value {
     }
 }
 
-/// As it stands in a line of output; bytes by their number.
+/// Formats the value for a line of output. For raw bytes, only the length is shown.
 impl fmt::Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

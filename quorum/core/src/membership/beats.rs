@@ -1,15 +1,17 @@
-//! This node's own heartbeats: when each was sent. Every right that an answer brings is as old as its heartbeat.
+//! The send times of this node's heartbeats. Any right that a reply grants counts from its
+//! heartbeat's send time.
 
 use super::heed::Heed;
 use crate::Instant;
 use std::collections::VecDeque;
 
-/// So many are remembered. A lease is at most 45 intervals long in every profile, and a node sends few beside those.
+/// Number of heartbeats kept. In every profile a lease lasts at most 45 intervals, and a node sends
+/// few extra heartbeats.
 const REMEMBERED: usize = 128;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Beats {
-    /// When the next one is due.
+    /// When the next heartbeat is due.
     pub(super) next: Instant,
     last: u64,
     sent: VecDeque<Beat>,
@@ -31,7 +33,7 @@ impl Beats {
         }
     }
 
-    /// Notes the clock for the next heartbeat, and gives its number.
+    /// Records the send time of a new heartbeat and returns its number.
     pub(super) fn note(&mut self, now: Instant, heed: Heed) -> u64 {
         self.last += 1;
         if self.sent.len() == REMEMBERED {
@@ -45,18 +47,18 @@ impl Beats {
         self.last
     }
 
-    /// When this one was sent; none when nobody remembers.
+    /// Returns when heartbeat `number` was sent, or `None` if it is no longer kept.
     pub(super) fn sent_at(&self, number: u64) -> Option<Instant> {
         let found = self.sent.binary_search_by_key(&number, |beat| beat.number);
         found.ok().map(|at| self.sent[at].at)
     }
 
-    /// When the last one was sent.
+    /// Returns when the last heartbeat was sent.
     pub(super) fn latest(&self) -> Option<Instant> {
         self.sent.back().map(|beat| beat.at)
     }
 
-    /// Since when somebody who has acknowledged this one owes another acknowledgement; none when nothing was sent since.
+    /// Returns when the first heartbeat after `acknowledged` was sent, or `None` if there is none.
     pub(super) fn unanswered_since(&self, acknowledged: u64) -> Option<Heed> {
         let after = |beat: &&Beat| beat.number > acknowledged;
         self.sent.iter().find(after).map(|beat| beat.heed)

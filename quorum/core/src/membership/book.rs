@@ -1,16 +1,18 @@
-//! The owner's book: when everything is surely over that any node may do under any grant.
+//! The owner's lease table, which records when each node's granted rights are certain to have
+//! expired.
 
 use crate::Instant;
 use crate::ids::{Life, NodeNumber, Position};
 use std::collections::BTreeMap;
 
-/// One owner's book, for one term.
+/// An owner's lease table for one term.
 ///
-/// The ends are by the owner's own clock, with room for the error of both clocks. The time that a node takes to silence
-/// its groups is not in them: see [`ClusterTimes::stop`](crate::times::ClusterTimes::stop).
+/// Expiry times are on the owner's clock and include a margin for the drift of both clocks. They
+/// exclude the time that a node needs to stop its groups: see
+/// [`ClusterTimes::stop`](crate::times::ClusterTimes::stop).
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Book {
-    /// When the grants of all earlier owners are over.
+    /// When the grants of all earlier owners expire.
     earlier: Instant,
     entries: BTreeMap<NodeNumber, Entry>,
 }
@@ -31,7 +33,7 @@ impl Book {
         }
     }
 
-    /// An earlier owner may have granted something until later than was known.
+    /// Extends the expiry of earlier owners' grants to at least `earlier`.
     pub(super) fn raise(&mut self, earlier: Instant) {
         self.earlier = self.earlier.max(earlier);
         for entry in self.entries.values_mut() {
@@ -40,24 +42,24 @@ impl Book {
         }
     }
 
-    /// Nobody has ever had a lease before this owner's.
+    /// Records that no earlier owner has ever granted a lease.
     pub(super) const fn has_no_earlier(&mut self) {
         self.earlier = Instant::ZERO;
     }
 
-    /// When what runs on this node is over, if it is granted nothing more.
+    /// Returns when the right of `node` to run groups expires, unless it gets another grant.
     #[must_use]
     pub fn runs_end(&self, node: NodeNumber) -> Instant {
         self.entries.get(&node).map_or(self.earlier, |one| one.runs)
     }
 
-    /// When this node no longer starts anything or answers a read.
+    /// Returns when the right of `node` to start groups and serve reads expires.
     #[must_use]
     pub fn acts_end(&self, node: NodeNumber) -> Instant {
         self.entries.get(&node).map_or(self.earlier, |one| one.acts)
     }
 
-    /// The last transaction that this node has reported as applied, in this term.
+    /// Returns the last transaction that `node` has reported as applied in this term.
     #[must_use]
     pub fn reported(&self, node: NodeNumber) -> Position {
         self.entries
@@ -92,7 +94,8 @@ impl Book {
         entry.acts = acts.map_or(entry.acts, |acts| entry.acts.max(acts));
     }
 
-    /// The node has stopped everything and takes no grant any more. What earlier owners granted is waited for all the same.
+    /// Cancels the grants of a node that has stopped all its groups and accepts no more grants.
+    /// Earlier owners' grants must still expire.
     pub(super) fn left(&mut self, node: NodeNumber, life: Life, any_life: bool) {
         let earlier = self.earlier;
         let entry = self.entry(node);
@@ -101,7 +104,7 @@ impl Book {
         }
     }
 
-    /// An expelled node for which nothing is waited; only without the guard.
+    /// Treats an expelled node's lease as expired. Used only when the guard is disabled.
     pub(super) fn forget(&mut self, node: NodeNumber) {
         let entry = self.entry(node);
         (entry.runs, entry.acts) = (Instant::ZERO, Instant::ZERO);

@@ -1,6 +1,7 @@
-//! What the nodes tell each other many times a second, as values and as bytes.
+//! The messages that nodes exchange many times a second, and their encoding.
 //!
-//! Each message stands alone, may be lost, and may come late or twice. None is longer than [`Datagram::BYTES_MAX`].
+//! Each message is self-contained, and may be lost, delayed or duplicated. None is longer than
+//! [`Datagram::BYTES_MAX`].
 
 use crate::ids::{ClusterId, DiskSince, Epoch, Life, NodeNumber, Position};
 use crate::level::Level;
@@ -8,68 +9,69 @@ use crate::wire;
 use minicbor::{Decode, Encode};
 use std::time::Duration;
 
-/// One message.
+/// A membership message.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Datagram {
-    /// Which cluster's.
+    /// The sender's cluster.
     #[n(0)]
     pub cluster: ClusterId,
     /// The sender.
     #[n(1)]
     pub from: NodeNumber,
-    /// The start of its service.
+    /// The sender's incarnation.
     #[n(2)]
     pub life: Life,
-    /// The highest epoch that it has seen.
+    /// The highest epoch that the sender has seen.
     #[n(3)]
     pub epoch: Epoch,
-    /// What it says.
+    /// The payload.
     #[n(4)]
     pub body: Body,
-    /// Since when its quorum disk is that. None of an owner that has not read the log yet, and of released programs.
+    /// The change that set the sender's quorum disk. `None` from an owner that has not read the log
+    /// yet, and from older versions.
     #[n(5)]
     pub disk_since: Option<DiskSince>,
 }
 
-/// What a message says.
+/// The payload of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 #[non_exhaustive]
 pub enum Body {
-    /// I live. An owner's is a question, too.
+    /// A liveness signal. An owner's heartbeat also requests a promise.
     #[n(0)]
     Heartbeat(#[n(0)] Heartbeat),
-    /// An owner's answer to a heartbeat.
+    /// An owner's reply to a heartbeat.
     #[n(1)]
     Grant(#[n(0)] Grant),
-    /// Everybody else's answer to an owner's heartbeat.
+    /// Another node's reply to an owner's heartbeat.
     #[n(2)]
     Promise(#[n(0)] Promise),
 }
 
-/// I live.
+/// A liveness signal.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Heartbeat {
-    /// Counted from 1 in each life.
+    /// The sequence number, starting at 1 in each incarnation.
     #[n(0)]
     pub number: u64,
-    /// The last one that came from the receiver.
+    /// The last heartbeat that the sender got from the recipient.
     #[n(1)]
     pub heard: Option<Heard>,
-    /// What the sender is.
+    /// The sender's state.
     #[n(2)]
     pub says: Says,
-    /// How far its copy of the database is.
+    /// The position of the sender's replica.
     #[n(3)]
     pub applied: Position,
-    /// It asks for a [`Promise`].
+    /// Whether the sender requests a [`Promise`].
     #[n(4)]
     pub asks: bool,
 }
 
-/// One heartbeat, by its sender's life and its number.
+/// Identifies a heartbeat by its sender's incarnation and its number.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Heard {
-    /// The sender's life.
+    /// The sender's incarnation.
     #[n(0)]
     pub life: Life,
     /// The heartbeat's number.
@@ -77,70 +79,73 @@ pub struct Heard {
     pub number: u64,
 }
 
-/// What a node says that it is.
+/// The state that a node announces in its heartbeats.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 #[non_exhaustive]
 pub enum Says {
-    /// It looks for a cluster.
+    /// The node is searching for its cluster.
     #[n(0)]
     Seeks,
-    /// It has a lease of this owner.
+    /// The node has a lease from this owner.
     #[n(1)]
     Follows(#[n(0)] NodeNumber),
-    /// Its owner is silent.
+    /// The node's owner is unreachable.
     #[n(2)]
     Waits,
-    /// It owns the quorum disk; its last proof of that has this age.
+    /// The node owns the quorum disk, and its last proof of ownership has this age.
     #[n(3)]
     Owns(#[n(0)] Age),
-    /// It has given the quorum disk away, to whoever takes it.
+    /// The node has parked the quorum disk for any node to take.
     #[n(4)]
     Parked,
-    /// It has stopped everything that it ran, and takes no grant in this life.
+    /// The node has stopped all its groups, and accepts no more grants in this incarnation.
     #[n(5)]
     Leaves,
-    /// It follows this owner, but has missed its last grant. Sent from protocol level 2 on, so that
-    /// the first challenger already knows how many nodes have lost the owner.
+    /// The node follows this owner but has missed its last grant. Sent from protocol level 2 on, so
+    /// that the first challenger already knows how many nodes have lost the owner.
     #[n(6)]
     Overdue(#[n(0)] NodeNumber),
-    /// It has parked the quorum disk for another side of a partition, so its members must not take
-    /// it. Sent from protocol level 2 on.
+    /// The node has parked the quorum disk for the other side of a partition, so its own members
+    /// must not take the disk. Sent from protocol level 2 on.
     #[n(7)]
     GaveWay,
 }
 
-/// An owner's answer to a heartbeat.
+/// An owner's reply to a heartbeat, which grants a lease.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Grant {
-    /// The heartbeat that it answers.
+    /// The heartbeat that this grant replies to.
     #[n(0)]
     pub answers: Heard,
-    /// What runs may go on for a lease less this age.
+    /// Running groups may continue for the lease duration minus this age.
     #[n(1)]
     pub runs: Age,
-    /// The age of the owner's last proof; none of a former owner, which has only what all have promised.
+    /// The age of the owner's last proof. `None` from a former owner, which relies only on all
+    /// nodes' promises.
     #[n(2)]
     pub proof: Option<Age>,
-    /// The last transaction that the owner has begun to write; none before its epoch is durable.
+    /// The last transaction that the owner has started to write, or `None` before its epoch is
+    /// durable.
     #[n(3)]
     pub position: Option<Position>,
 }
 
-/// If I ever take the quorum disk, I count the leases under earlier owners from this answer on.
+/// The sender's commitment that, if it ever takes the quorum disk, it counts earlier owners' leases
+/// from the time of this reply.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Promise {
-    /// The heartbeat that asked.
+    /// The heartbeat that requested the promise.
     #[n(0)]
     pub answers: Heard,
 }
 
-/// How long ago something was, in nanoseconds.
+/// An elapsed time in nanoseconds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
 #[cbor(transparent)]
 pub struct Age(#[n(0)] u64);
 
 impl Age {
-    /// As a span.
+    /// Converts the age to a `Duration`.
     #[must_use]
     pub const fn span(self) -> Duration {
         Duration::from_nanos(self.0)
@@ -153,34 +158,35 @@ impl From<Duration> for Age {
     }
 }
 
-/// Why bytes are no message.
+/// An error from decoding a datagram.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Misread {
-    /// No message is so long.
+    /// The input exceeds the maximum message size.
     #[error("it is longer than any message")]
     TooLong,
     /// Another version of the protocol.
     #[error("it has version {0}; this program knows {VERSION}")]
     Version(u8),
-    /// It says nothing that this program understands.
+    /// The message is malformed.
     #[error("it cannot be read: {0}")]
     Form(String),
-    /// No cluster lives to see this epoch.
+    /// The epoch is implausibly high.
     #[error("its epoch is beyond all reason")]
     Epoch,
 }
 
-/// The version of a message's bytes.
+/// The version of the encoding.
 const VERSION: u8 = 1;
-/// An owner a millisecond would need longer than there have been people to get there.
+/// The highest plausible epoch. Reaching it would take millennia at one new owner per millisecond.
 const EPOCH_MAX: Epoch = Epoch(1 << 48);
 
 impl Datagram {
-    /// The longest message, as bytes.
+    /// Maximum encoded size of a message in bytes.
     pub const BYTES_MAX: usize = 256;
 
-    /// The heartbeat that it is, or answers: of two networks each carries every second one. Without a number it is worth every
-    /// network, since it is said once.
+    /// Returns the number of the heartbeat that this message is or replies to, which is used to
+    /// alternate between networks. Returns `None` for a one-off announcement, which should be sent
+    /// on every network.
     #[must_use]
     pub const fn turn(&self) -> Option<u64> {
         match &self.body {
@@ -196,7 +202,7 @@ impl Datagram {
         }
     }
 
-    /// As bytes: the version, then the message.
+    /// Encodes the message, prefixed with the version.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(Self::BYTES_MAX);
@@ -205,7 +211,7 @@ impl Datagram {
         bytes
     }
 
-    /// The same bytes, followed by the sender's level. Programs of level 1 ignore that suffix.
+    /// Encodes the message and appends the sender's level. Programs of level 1 ignore that suffix.
     #[must_use]
     pub fn to_bytes_with_level(&self, level: Level) -> Vec<u8> {
         let mut bytes = self.to_bytes();
@@ -213,18 +219,18 @@ impl Datagram {
         bytes
     }
 
-    /// The message in these bytes.
+    /// Decodes a message.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// If the input is too long or malformed, or has another version or an implausible epoch.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, Misread> {
         Self::from_bytes_with_level(bytes).map(|(datagram, _)| datagram)
     }
 
-    /// The message in these bytes and its sender's level, which is 1 without a readable suffix.
+    /// Decodes a message and its sender's level, which is 1 without a readable suffix.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// If the input is too long or malformed, or has another version or an implausible epoch.
     pub fn from_bytes_with_level(bytes: &[u8]) -> Result<(Self, Level), Misread> {
         if bytes.len() > Self::BYTES_MAX {
             return Err(Misread::TooLong);
@@ -243,7 +249,7 @@ impl Datagram {
         Ok((datagram, decoder.u32().map_or(Level::ONE, Level::new)))
     }
 
-    /// The highest epoch anywhere in it.
+    /// Returns the highest epoch in any field of the message.
     fn highest_epoch(&self) -> Epoch {
         let position = match &self.body {
             Body::Heartbeat(heartbeat) => Some(heartbeat.applied),

@@ -1,70 +1,73 @@
-//! What membership asks for, and what it tells.
+//! The outputs and events of the membership machine.
 
 use super::datagram::Datagram;
 use crate::ids::{Epoch, NodeNumber};
 use std::fmt;
 
-/// What is to be done.
+/// An action for the driver.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum Output {
-    /// Send it, once, now or never.
+    /// Send a datagram immediately, without queueing or retrying.
     Send {
-        /// To this node.
+        /// The recipient.
         to: NodeNumber,
         /// The message.
         datagram: Datagram,
     },
-    /// Register with the quorum disk, and take nothing before [`Self::Contend`]: leases of before are counted from there.
+    /// Register with the quorum disk, but do not take it before [`Self::Contend`]. Earlier leases
+    /// are counted from the registration.
     StandInLine,
-    /// Contend for the quorum disk, until told otherwise.
+    /// Contend for the quorum disk until further notice.
     Contend {
-        /// No cluster was found: nothing may spare the full wait.
+        /// Whether no running cluster was found, in which case the full wait must not be skipped.
         forms: bool,
     },
-    /// Contend no more.
+    /// Stop contending.
     Withdraw,
-    /// Give the quorum disk away: this node was expelled.
+    /// Park the quorum disk, because this node was expelled.
     Park,
-    /// Give the quorum disk back, and end what runs: the cluster has another one since a later change.
+    /// Release the quorum disk and stop all groups, because a later change moved the cluster to
+    /// another disk.
     GiveBack,
-    /// Make a clean round at once: somebody knows a higher epoch.
+    /// Run a clean round immediately, because another node has seen a higher epoch.
     Prove,
-    /// That round was clean. Begin an epoch above this one.
+    /// Start a new epoch, because the requested round was clean.
     BeginEpoch {
-        /// The highest that anybody has seen.
+        /// The highest epoch seen on any node, which the new one must exceed.
         above: Epoch,
     },
-    /// All nodes know this new one, or can do nothing any more: it may contend from now on. Write that down.
+    /// Record that a new node may now contend, because every other node either knows it or has no
+    /// lease left.
     Known {
         /// The new node.
         node: NodeNumber,
     },
-    /// For people.
+    /// An event for operators.
     Event(MembershipEvent),
 }
 
-/// What people are told.
+/// A membership event for operators.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum MembershipEvent {
-    /// The cluster's regroup has come this far, as seen from here.
+    /// The regroup has reached this stage, as seen by this node.
     Regroup(Stage),
     /// The owner is suspected.
     Suspected {
-        /// It; none when this node has never had one.
+        /// The suspected owner, or `None` if this node has never had one.
         owner: Option<NodeNumber>,
-        /// Why.
+        /// The reason.
         why: Suspicion,
     },
-    /// A member is gone, says the owner. Its groups start elsewhere when its lease is over.
+    /// The owner has lost a member, whose groups start elsewhere once its lease expires.
     Lost {
-        /// It.
+        /// The lost node.
         node: NodeNumber,
     },
-    /// A node is a member, says the owner.
+    /// The owner has accepted a node as a member.
     Joined {
-        /// It.
+        /// The new member.
         node: NodeNumber,
     },
 }
@@ -73,28 +76,29 @@ pub enum MembershipEvent {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum Suspicion {
-    /// It is not heard.
+    /// The owner is unreachable.
     Silent,
-    /// It is heard, and its last proof of ownership is old.
+    /// The owner is reachable, but its last proof of ownership is old.
     OldProof,
-    /// It has given the disk away.
+    /// The owner has parked the disk.
     Parked,
-    /// This node was the owner, and its disk does not answer.
+    /// This node was the owner, and its disk is unresponsive.
     DiskSilent,
 }
 
-/// How far a regroup is.
+/// The stage of a regroup.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Stage {
     /// The owner is suspected.
     Suspect,
     /// This node contends for the quorum disk.
     Contend,
-    /// There is a new owner, which grants time and reads the log.
+    /// A new owner is extending leases and reading the log.
     Gather,
-    /// The owner gives orders, or will in a moment; not every node is a member or surely over.
+    /// The owner is leading or about to, but some node is neither a member nor certain to have
+    /// stopped.
     Settle,
-    /// All that is.
+    /// The regroup is complete.
     Stable,
 }
 

@@ -1,84 +1,86 @@
-//! The guards of membership, each by name.
+//! The named safety guards of membership.
 
 crate::guards::guards! {
-    // What a grant is worth.
-    /// A grant counts for the life that it names, and for no other.
+    // Validity of grants.
+    /// A grant is valid only for the incarnation that it names.
     GrantNamesLife,
-    /// A grant's time begins when its heartbeat was sent, not when the grant came.
+    /// A lease counts from when the heartbeat was sent, not from when the grant arrived.
     TimeBeginsAtSending,
-    /// A grant is shorter by the age of the proof behind it.
+    /// A lease is shortened by the age of the owner's proof.
     AgeIsTakenOff,
-    /// The age of the proof is read after the heartbeat has come that the grant answers.
+    /// The proof's age is measured after the arrival of the heartbeat that the grant replies to.
     AgeIsReadAfterwards,
-    /// A node acts only under a grant whose own position it has applied.
+    /// A node acts under a grant only after applying that grant's position.
     OwnPositionIsApplied,
-    /// A copy that was set aside takes with it what was granted for its position.
+    /// Setting a replica aside revokes the rights that were granted for its position.
     CopiesMayGoBack,
-    /// A node that its own copy does not list any more acts no more: nobody waits for it.
+    /// A node that is missing from its own replica stops acting, because no node waits for it.
     OutsidersActNoMore,
     /// The position in a grant is the last one that the owner has begun to write.
     PositionIsBegun,
     /// An owner grants no position before its epoch is durable.
     EarlyGrantsAreTime,
 
-    // The owner's book.
-    /// A new owner counts what earlier owners may have granted.
+    // The owner's lease table.
+    /// A new owner accounts for the leases that earlier owners may have granted.
     EarlierGrantsCount,
-    /// It counts that for expelled nodes too.
+    /// A new owner also accounts for the earlier leases of expelled nodes.
     ExpelledNodesCount,
-    /// What was granted to a node is in the book.
+    /// Every grant is recorded in the lease table.
     GrantsAreBooked,
-    /// A span on another's clock is given room for two wrong clocks.
+    /// A duration measured on another node's clock gets a margin for the drift of both clocks.
     ClocksDiffer,
-    /// Orders wait until an earlier owner has surely stopped giving any.
+    /// A new owner does not lead until every earlier owner is certain to have stopped leading.
     OrdersWait,
-    /// A node that has left for good ends what was granted to that very life.
+    /// A node that leaves cancels only the grants to that same incarnation.
     LeavingNamesLife,
     /// An expelled node gets no grant.
     ExpelledNodesGetNone,
 
     // Suspicion.
-    /// A member that does not acknowledge gets no grant, however well it is heard.
+    /// A member that does not acknowledge heartbeats gets no grant, even if its own heartbeats
+    /// arrive.
     DeafMembersGetNone,
     /// An owner whose proof is old is suspected at once.
     OldProofIsSuspect,
-    /// Time in which this node did not listen is nobody's silence.
+    /// Time during which this node was stalled does not count towards a peer's timeout.
     StallIsNoSilence,
 
-    // A silent disk.
-    /// Who takes the disk counts earlier grants from its last promise on.
+    // An unresponsive disk.
+    /// A node that takes the disk counts earlier grants from its last promise.
     PromiseIsKept,
     /// An owner promises nothing.
     OwnersPromiseNothing,
-    /// A former owner is bound by its own question.
+    /// A former owner that requests promises is bound by the same promise.
     AskerIsBound,
-    /// A question counts when every node has answered, expelled ones too.
+    /// A promise request succeeds only when every node has replied, including expelled ones.
     EveryNodeAnswers,
-    /// For a minute after a node was removed from the database, no question counts.
+    /// Promises extend no lease for a minute after a node was removed from the database.
     RemovedNodesAreMissed,
-    /// An answer counts for the life that asked.
+    /// A promise is valid only for the incarnation that requested it.
     PromiseNamesLife,
-    /// What all promise gives time alone.
+    /// Promises only let running groups continue, and give no right to act.
     PromisesGiveTimeAlone,
-    /// A former owner that another owner has granted a lease asks no more.
+    /// A former owner stops requesting promises once another owner grants it a lease.
     GrantedOwnerAsksNoMore,
-    /// A former owner that hears of a higher epoch asks no more.
+    /// A former owner stops requesting promises once it sees a higher epoch.
     OutdoneOwnerAsksNoMore,
 
-    // Who contends.
+    // Contention.
     /// A node that has just booted looks for others first.
     DiscoveryComesFirst,
-    /// It begins to look when one of its networks has a link.
+    /// Discovery starts when one of the node's networks has a link.
     LinksComeFirst,
-    /// Meanwhile it stands in line at the disk: the leases of before are over the sooner.
+    /// A node registers with the disk during discovery, so that the wait for earlier leases ends
+    /// sooner.
     BootsInLine,
     /// Two nodes contend at a time, in the order of their numbers.
     TwoAtATime,
     /// Contenders that do not win make room for the next ones.
     TurnsMoveOn,
-    /// A disk that was promised to a node is left to that node first.
+    /// The designated successor gets the first chance to take the disk.
     HeirGoesFirst,
-    /// Whoever hears the winner withdraws.
+    /// A contender withdraws when it receives the winner's heartbeat.
     WinnerIsHeard,
     /// A node without a lease leaves the disk to an owner that others follow.
     OthersAreBelieved,
@@ -86,10 +88,10 @@ crate::guards::guards! {
     NewNodesKeepOff,
     /// A winner that finds itself expelled parks.
     ExpelledWinnerParks,
-    /// An owner that hears of a higher epoch proves its ownership, and begins a higher one.
+    /// An owner that sees a higher epoch proves its ownership and starts an even higher one.
     HigherEpochIsAnswered,
-    /// A node that hears of a later change of the quorum disk owns nothing.
+    /// A node that learns of a later quorum disk change gives up ownership.
     LatestDiskCounts,
-    /// Whoever lacks the latest change of the quorum disk is no owner to those that have it.
+    /// Nodes that have the latest quorum disk change do not recognise an owner that lacks it.
     OldDisksHaveNoOwner,
 }

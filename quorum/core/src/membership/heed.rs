@@ -1,12 +1,12 @@
-//! How long this node has listened: the clock by which others are silent.
+//! A clock that advances only while this node is listening. It measures peer timeouts.
 //!
-//! A host that stood still hears nobody, and that is no news of the others. So of a span without a single input only as
-//! much counts as a node that is awake lets pass between two.
+//! A stalled host receives nothing, which says nothing about its peers. A gap between two inputs
+//! therefore counts only up to the longest gap that a running node would have.
 
 use crate::Instant;
 use std::time::Duration;
 
-/// A point on the clock of listening.
+/// A point on the listening clock.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub(super) struct Heed(Duration);
 
@@ -14,18 +14,18 @@ impl Heed {
     /// When this node began to listen.
     pub(super) const BEGINNING: Self = Self(Duration::ZERO);
 
-    /// How long this node has listened since then.
+    /// Returns the listening time since `earlier`.
     pub(super) fn since(self, earlier: Self) -> Duration {
         self.0.saturating_sub(earlier.0)
     }
 
-    /// The point so much later.
+    /// Returns the point `span` later.
     pub(super) fn after(self, span: Duration) -> Self {
         Self(self.0.saturating_add(span))
     }
 }
 
-/// The clock.
+/// The listening clock.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Listener {
     last: Instant,
@@ -40,7 +40,7 @@ impl Listener {
         }
     }
 
-    /// An input has come. Of the time since the last one `most` counts.
+    /// Advances the clock on an input by the time since the previous input, capped at `most`.
     pub(super) fn listen(&mut self, now: Instant, most: Duration) {
         self.heed = self.heed.after(now.saturating_since(self.last).min(most));
         self.last = self.last.max(now);
@@ -50,7 +50,7 @@ impl Listener {
         self.heed
     }
 
-    /// When that point comes, if this node goes on listening.
+    /// Returns when the clock will reach `point` if this node keeps listening.
     pub(super) fn when(&self, point: Heed) -> Instant {
         self.last + point.since(self.heed)
     }

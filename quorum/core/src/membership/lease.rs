@@ -1,40 +1,41 @@
-//! What this node's grants allow it, and until when.
+//! This node's lease, as derived from its grants.
 
 use crate::Instant;
 use crate::ids::Position;
 
-/// Until when this node may do what.
+/// The expiry times of this node's rights.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Lease {
-    /// What runs may go on until then.
+    /// Running groups may continue until this time.
     pub runs_until: Instant,
-    /// Groups may be started or thawed, and reads answered from this node's copy, until then.
+    /// Until this time the node may start or thaw groups, and serve reads from its replica.
     pub acts_until: Instant,
 }
 
 impl Lease {
-    /// May what runs go on?
+    /// Returns whether running groups may continue.
     #[must_use]
     pub fn runs(&self, now: Instant) -> bool {
         now < self.runs_until
     }
 
-    /// May this node start a group, or answer a read from its copy?
+    /// Returns whether this node may start a group or serve a read from its replica.
     #[must_use]
     pub fn acts(&self, now: Instant) -> bool {
         now < self.acts_until
     }
 }
 
-/// All grants that still matter.
+/// The current lease and the grants that are not yet fully in effect.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Grants {
     lease: Lease,
-    /// What has to be applied before each of these ends counts for acting.
+    /// Pending extensions of `acts_until`, each with the position that must be applied first.
     waiting: Vec<(Position, Instant)>,
 }
 
-/// A lease answers at most as many heartbeats as are remembered; more would be repetitions.
+/// Maximum number of pending grants. It equals the number of heartbeats kept, so any more would be
+/// duplicates.
 const WAITING_MAX: usize = 128;
 
 impl Grants {
@@ -50,22 +51,23 @@ impl Grants {
         self.lease.acts_until = self.lease.acts_until.max(end);
     }
 
-    /// A grant that counts for acting as soon as its position is applied.
+    /// Queues a grant that allows acting once its position is applied.
     pub(super) fn act_after(&mut self, now: Instant, position: Position, end: Instant) {
         self.waiting.retain(|(_, until)| *until > now);
-        // Without room the grant is worth nothing here, which is safe.
+        // If the queue is full the grant is dropped, which is safe.
         if self.waiting.len() < WAITING_MAX && end > self.lease.acts_until {
             self.waiting.push((position, end));
         }
     }
 
-    /// The copy is an older one. The next grant is for that.
+    /// Revokes the right to act after the replica was replaced by an older one, which needs a new
+    /// grant.
     pub(super) fn act_no_more(&mut self) {
         self.lease.acts_until = Instant::ZERO;
         self.waiting.clear();
     }
 
-    /// The copy has moved on.
+    /// Activates the pending grants whose position the replica has reached.
     pub(super) fn applied(&mut self, copy: Position) {
         for (_, end) in self
             .waiting

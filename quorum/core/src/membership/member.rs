@@ -1,4 +1,4 @@
-//! What a grant is worth to the node that gets it.
+//! How a member handles a grant.
 
 use super::datagram::{Age, Grant};
 use super::{Guard, Membership};
@@ -6,8 +6,8 @@ use crate::Instant;
 use crate::ids::NodeNumber;
 
 impl Membership {
-    /// An owner has answered a heartbeat of this node: it may go on for a lease from that heartbeat on, less the age of the
-    /// owner's proof.
+    /// Handles an owner's reply to a heartbeat. The lease counts from that heartbeat's send time,
+    /// and is shortened by the age of the owner's proof.
     pub(super) fn granted(&mut self, now: Instant, from: NodeNumber, grant: &Grant) {
         let mine = grant.answers.life == self.life || !self.stands(Guard::GrantNamesLife);
         if !mine || self.leaving {
@@ -33,7 +33,7 @@ impl Membership {
         };
         self.grants.run_until(end(grant.runs));
         if let (Some(proof), Some(position)) = (grant.proof, grant.position) {
-            // Nothing starts that may not go on.
+            // The right to start groups must not outlast the right to run them.
             let acts = end(proof).min(end(grant.runs));
             if position <= self.applied || !self.stands(Guard::OwnPositionIsApplied) {
                 self.grants.act_until(acts);

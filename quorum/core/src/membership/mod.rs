@@ -1,34 +1,38 @@
-//! Who belongs to the cluster, and how long anybody may act: heartbeats, grants, leases, and whose turn at the disk it is.
+//! Cluster membership: heartbeats, grants, leases, and the order in which nodes contend for the
+//! disk.
 //!
-//! The quorum disk is the only judge. Every right is handed down from it, and each right ends before anybody else can be
-//! given the same right:
+//! The quorum disk is the only authority. Every right derives from it, and expires before another
+//! node can be granted the same right:
 //!
 //! ```text
-//!   disk ──clean round──► owner ──grant──► member ──end of the lease──► what runs
+//!   disk ──clean round──► owner ──grant──► member ──lease expiry──► running groups
 //! ```
 //!
-//! So suspicion is cheap. To suspect an owner costs it one answer to a challenge, and to suspect a member costs nothing
-//! until its lease is over.
+//! Suspicion is therefore cheap. A suspected owner only has to defend against one challenge, and a
+//! suspected member is unaffected until its lease expires.
 //!
-//! | question | file |
+//! | topic | module |
 //! |---|---|
-//! | what nodes tell each other | `datagram` |
+//! | messages between nodes | `datagram` |
 //! | what a grant allows, and until when | `lease`, `member` |
-//! | what an owner grants, and when all that is over | `owner`, `book` |
-//! | how groups live on while the disk is silent | `promises` |
-//! | who contends for the disk, and when | `succession` |
+//! | the owner's grants and their expiry | `owner`, `lease_table` |
+//! | keeping groups running while the disk is unresponsive | `promises` |
+//! | which node contends for the disk, and when | `succession` |
 //! | which nodes are on this side of a partition | `sides` |
-//! | which of two quorum disks counts | `quorum_disk` |
-//! | who is silent | `heed`: by the time in which this node has listened |
-//! | what people are told of a regroup | `event` |
-//! | which conditions keep all that, and which script and which world notices each | `guards`, `tests/membership` |
+//! | which of two quorum disks is authoritative | `quorum_disk` |
+//! | peer timeouts, measured in listening time | `listen_clock` |
+//! | regroup events | `event` |
+//! | safety conditions, and the script and world for each | `guards`, `tests/membership` |
 //!
-//! What a driver owes: it reads its clock *after* a message has arrived, and passes that as `now`; it calls
-//! [`Membership::begun`] before the first byte of a transaction is written, [`Membership::applied`] after it has been
-//! applied; and it stops what runs at the end of the lease without asking again.
+//! A driver must:
 //!
-//! Letters: L length of a lease, h heartbeat interval, R the last proof of ownership, G the latest moment at which an
-//! earlier owner can have had one, U the last promise.
+//! * read its clock *after* a message has arrived, and pass that time as `now`;
+//! * call [`Membership::begun`] before writing the first byte of a transaction, and
+//!   [`Membership::applied`] after applying it;
+//! * stop running groups when the lease expires, without consulting the machine.
+//!
+//! Notation: L is the lease duration, h the heartbeat interval, R the last proof of ownership, G
+//! the latest possible proof of an earlier owner, and U the last promise.
 
 mod beats;
 mod book;
@@ -66,40 +70,41 @@ use quorum_disk::QuorumDisk;
 use std::collections::{BTreeMap, VecDeque};
 use succession::Succession;
 
-/// What the database says about a node.
+/// A node's status in the database.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum NodeStanding {
-    /// A node like any other.
+    /// A regular node.
     Full,
-    /// Admitted by this transaction, and not all others are known to have applied it. It leaves the quorum disk alone.
+    /// A node whose admission may not have been applied by all others yet. It does not touch the
+    /// quorum disk.
     New {
-        /// The transaction.
+        /// The transaction that admitted the node.
         admitted: Position,
     },
-    /// Expelled. It stays in the database until everything is over that it may still do.
+    /// An expelled node. It stays in the database until all its rights have expired.
     Expelled,
 }
 
-/// What this node is at present.
+/// This node's current role.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Role {
-    /// It has no lease, and looks for an owner.
+    /// The node has no lease and is searching for an owner.
     Seeking,
-    /// It has a lease of this owner, which it hears.
+    /// The node has a lease from a reachable owner.
     Member {
         /// The owner.
         owner: NodeNumber,
     },
-    /// Its owner is silent, and its lease runs.
+    /// The owner is unreachable, but the lease is still valid.
     Orphan,
-    /// It owns the quorum disk.
+    /// The node owns the quorum disk.
     Owner {
-        /// Its epoch has begun: it may append.
+        /// Whether the owner's epoch has started, so that it may append.
         ordering: bool,
     },
 }
 
-/// The membership of one node, for one life of its service.
+/// The membership state machine for one incarnation of a node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Membership {
     cluster: ClusterId,
@@ -110,13 +115,13 @@ pub struct Membership {
     nodes: BTreeMap<NodeNumber, NodeStanding>,
     peers: BTreeMap<NodeNumber, Peer>,
     applied: Position,
-    /// Since when this node's copy is of its epoch.
+    /// When the local replica reached its current epoch.
     epoch_since: Instant,
     epoch: Epoch,
     listener: Listener,
     beats: Beats,
     grants: Grants,
-    /// U: when this node last promised to count the leases under earlier owners from then on.
+    /// U: the time of this node's last promise, from which it must count earlier owners' leases.
     promised: Option<Instant>,
     /// When a node was last removed from this node's database.
     removed_at: Option<Instant>,
@@ -130,10 +135,11 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// A cluster has at most so many nodes: each hears each, many times a second.
+    /// Maximum number of nodes. Every pair exchanges heartbeats many times a second.
     pub const NODES_MAX: usize = 64;
 
-    /// A node whose service has just started. It knows nobody before [`Self::nodes`].
+    /// Creates the machine for a service that has just started. It has no peers until
+    /// [`Self::nodes`] is called.
     #[must_use]
     pub fn new(
         cluster: ClusterId,
@@ -168,7 +174,7 @@ impl Membership {
         }
     }
 
-    /// The same with one guard off: for the tests that each is noticed.
+    /// Replaces the guards, to test that a disabled guard is detected.
     #[doc(hidden)]
     #[must_use]
     pub fn with_guards(self, guards: Guards) -> Self {
@@ -179,7 +185,8 @@ impl Membership {
         self.guards.stands(guard)
     }
 
-    /// Every node of this node's database, itself too. Expelled ones stay in it until everything of theirs is over.
+    /// Sets the nodes listed in the local replica, including this one. Expelled nodes stay listed
+    /// until all their rights have expired.
     pub fn nodes(&mut self, now: Instant, nodes: &BTreeMap<NodeNumber, NodeStanding>) {
         self.listen(now);
         if self.nodes.keys().any(|node| !nodes.contains_key(node)) {
@@ -194,13 +201,14 @@ impl Membership {
         self.look(now);
     }
 
-    /// This node's copy of the database has moved on to here.
+    /// Records that the local replica has reached `position`.
     pub fn applied(&mut self, now: Instant, position: Position) {
         self.listen(now);
         self.moves_on(now, position);
         self.grants.applied(self.applied);
         if self.ownership().is_some() {
-            // An owner's copy has only what this node wrote or found in the log: that is no news of another owner.
+            // An owner's replica has only what it wrote or read from the log, so this epoch does
+            // not indicate another owner.
             self.epoch = self.epoch.max(position.epoch);
         } else {
             self.saw(now, position.epoch);
@@ -215,8 +223,8 @@ impl Membership {
         self.applied = self.applied.max(position);
     }
 
-    /// This node's copy was set aside, and the one that it has now goes only this far. What it was granted for more counts no
-    /// more: it would act by what was true long ago.
+    /// Records that the local replica was set aside and replaced by one at `position`. Rights
+    /// granted for later positions are revoked, because the node would act on outdated data.
     pub fn set_aside(&mut self, now: Instant, position: Position) {
         self.listen(now);
         if self.stands(Guard::CopiesMayGoBack) {
@@ -227,7 +235,7 @@ impl Membership {
         self.look(now);
     }
 
-    /// A message has come from this node, by a clock that was read since.
+    /// Handles a message from a peer. `now` must have been read after the message arrived.
     pub fn received(&mut self, now: Instant, from: NodeNumber, datagram: &Datagram) {
         self.listen(now);
         let known = from != self.me && self.nodes.contains_key(&from);
@@ -255,7 +263,7 @@ impl Membership {
         self.look(now);
     }
 
-    /// Time has passed.
+    /// Runs the timers.
     pub fn tick(&mut self, now: Instant) {
         self.listen(now);
         if now >= self.beats.next {
@@ -268,7 +276,8 @@ impl Membership {
         self.look(now);
     }
 
-    /// This node has stopped everything that it ran, and leaves. It takes no grant in this life any more.
+    /// Leaves the cluster after this node has stopped all its groups. This incarnation accepts no
+    /// more grants.
     pub fn leave(&mut self, now: Instant) {
         self.listen(now);
         self.leaving = true;
@@ -278,19 +287,19 @@ impl Membership {
         self.look(now);
     }
 
-    /// What is to be done next; `None` when all is.
+    /// Returns the next output, or `None` if there is none.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// When to [`tick`](Self::tick), if nothing else comes before.
+    /// Returns when to call [`tick`](Self::tick), unless another input arrives first.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
         let patience = self.patience_ends();
         Some(patience.map_or(self.beats.next, |end| end.min(self.beats.next)))
     }
 
-    /// Until when this node may do what.
+    /// Returns this node's lease.
     #[must_use]
     pub fn lease(&self) -> Lease {
         let lease = self.grants.lease();
@@ -305,18 +314,18 @@ impl Membership {
         }
     }
 
-    /// The highest epoch that this node has seen anywhere: a new one is above it.
+    /// Returns the highest epoch that this node has seen. A new epoch must exceed it.
     #[must_use]
     pub const fn highest_epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// Since when this node's copy of the database is of its epoch.
+    /// Returns when the local replica reached its current epoch.
     pub(crate) const fn epoch_since(&self) -> Instant {
         self.epoch_since
     }
 
-    /// What this node is.
+    /// Returns this node's current role.
     #[must_use]
     pub fn role(&self, now: Instant) -> Role {
         if let Some(term) = self.ownership() {
@@ -339,7 +348,7 @@ impl Membership {
         self.push(Output::Event(event));
     }
 
-    /// Of the time since the last input, only what an awake node lets pass counts as listening.
+    /// Advances the listening clock, by at most the gap that a running node has between two inputs.
     fn listen(&mut self, now: Instant) {
         let awake = self.times.heartbeat + self.times.arbitration.lateness;
         let most = if self.stands(Guard::StallIsNoSilence) {
@@ -350,14 +359,14 @@ impl Membership {
         self.listener.listen(now, most);
     }
 
-    /// A member's heartbeats go out when its owner's come in: each node wakes once for all of them. Its own timer is for an owner
-    /// that is not heard.
+    /// Sends a member's heartbeats when its owner's arrives, so that each node wakes once for all
+    /// of them. The member's own timer fires only if the owner is unreachable.
     fn beat_with_owner(&mut self, now: Instant) {
         self.beats.next = now + self.times.heartbeat + self.times.heartbeat / 4;
         self.beat(now, None);
     }
 
-    /// Tells all others, or this one, that this node lives.
+    /// Sends a heartbeat to all peers, or to the one in `only`.
     fn beat(&mut self, now: Instant, only: Option<NodeNumber>) {
         let number = self.beats.note(now, self.listener.heed());
         let asks = self.term.is_some();
@@ -411,7 +420,7 @@ impl Membership {
         self.push(Output::Send { to, datagram });
     }
 
-    /// What follows from everything that is known now.
+    /// Updates all derived state and emits the resulting outputs.
     fn look(&mut self, now: Instant) {
         self.give_back_an_old_disk(now);
         self.look_at_peers(now);
@@ -442,7 +451,7 @@ impl Membership {
             Some(_) if self.lease().acts(now) => Some(Stage::Stable),
             Some(_) => Some(Stage::Gather),
             None if self.succession.suspected => Some(Stage::Suspect),
-            // A node that has just booted has nothing to tell.
+            // A node that has just booted has no stage to report.
             None => None,
         }
     }

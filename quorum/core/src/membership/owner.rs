@@ -1,4 +1,4 @@
-//! What an owner may grant, and what it has granted.
+//! How an owner issues and tracks grants.
 
 use super::book::Book;
 use super::datagram::{Age, Body, Grant, Heard};
@@ -7,47 +7,49 @@ use crate::Instant;
 use crate::ids::{Epoch, Life, NodeNumber, Position};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What the arbiter tells of the quorum disk.
+/// An update from the arbiter about the quorum disk.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum DiskNews {
-    /// This node holds the disk, and nobody else can write.
+    /// This node holds the disk, and no other node can write.
     Held {
-        /// G: the latest moment at which an earlier owner can have sent a clean round that completed. That is when REGISTER
-        /// was answered after a full challenge, when the parked mark was read, or else when the first clean round was answered.
+        /// G: the latest time at which an earlier owner can have sent a clean round that completed.
+        /// It is the time of the REGISTER response after a full challenge, of reading the parked
+        /// mark, or else of the first clean round's response.
         earlier_until: Instant,
-        /// The owner before had given the disk away: it orders nothing any more.
+        /// Whether the previous owner parked the disk, and has therefore stopped leading.
         after_mark: bool,
         /// R: when the first clean round was sent.
         proof: Instant,
     },
-    /// A clean round was answered, which was sent then.
+    /// A clean round has completed.
     Proved {
-        /// R.
+        /// R: when the round was sent.
         proof: Instant,
     },
-    /// The owner's last proof is too old: it orders nothing any more, and the log is closed. The disk is not lost to anybody yet.
+    /// The owner's last proof is too old, so it stops leading and the log is closed. No other node
+    /// has taken the disk yet.
     Silent,
-    /// Somebody else has the disk, or this node gave the contest up.
+    /// Another node has the disk, or this node stopped contending.
     Lost,
-    /// This node has given the disk away.
+    /// This node has parked the disk.
     Parked,
 }
 
-/// One time as the owner, and afterwards, while the disk is silent, as the one that was.
+/// A term of ownership. A former owner keeps it while the disk is unresponsive.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Term {
-    /// R.
+    /// R: the last proof of ownership.
     pub(super) proof: Instant,
     pub(super) orders_from: Instant,
-    /// Its epoch, when that is durable.
+    /// The term's epoch, once it is durable.
     pub(super) epoch: Option<Epoch>,
     begun: Position,
     pub(super) book: Book,
-    /// When the last question was asked that each node has answered with a promise.
+    /// For each node, the send time of the last heartbeat that it replied to with a promise.
     pub(super) answered: BTreeMap<NodeNumber, Instant>,
-    /// The disk is silent.
+    /// Whether ownership has ended because the disk is unresponsive.
     pub(super) over: bool,
-    /// Somebody knows a higher epoch, since then.
+    /// When a higher epoch was seen on another node.
     outdone: Option<Instant>,
     /// New nodes that all others know.
     pub(super) known: BTreeSet<NodeNumber>,
@@ -55,7 +57,7 @@ pub(super) struct Term {
 }
 
 impl Membership {
-    /// The arbiter has news of the quorum disk.
+    /// Handles an update from the arbiter.
     pub fn disk(&mut self, now: Instant, news: DiskNews) {
         self.listen(now);
         match news {
@@ -85,7 +87,7 @@ impl Membership {
     }
 
     fn takes_the_disk(&mut self, now: Instant, earlier: Instant, after_mark: bool, proof: Instant) {
-        // Whoever used this node's promise counted on it from then on.
+        // Other nodes may have extended leases based on this node's last promise.
         let promised = self.promised.take().unwrap_or(Instant::ZERO);
         let counted_from = if self.stands(Guard::PromiseIsKept) {
             earlier.max(promised)
@@ -98,7 +100,7 @@ impl Membership {
         } else {
             Instant::ZERO
         };
-        // Told again in one term, what this owner itself has granted stays in its book.
+        // If `Held` is repeated within a term, keep this owner's own grants in the lease table.
         let before = self.term.take().filter(|term| !term.over);
         let mut book = before.map_or_else(|| Book::new(over_at), |term| term.book);
         book.raise(over_at);
@@ -128,7 +130,7 @@ impl Membership {
         });
         self.grants.run_until(proof + self.times.lease);
         self.succession.owns(self.me);
-        // The winner calls the others.
+        // Announce the new owner immediately.
         self.beat(now, None);
     }
 
@@ -150,8 +152,9 @@ impl Membership {
         }
     }
 
-    /// The owner's epoch has begun: its transaction, at this position, is durable, and this node's copy has it. Calls again for
-    /// each epoch that it begins after [`Output::BeginEpoch`]. To a node that owns nothing it says nothing.
+    /// Records that the owner's epoch has started: its first transaction, at `position`, is durable
+    /// and applied locally. Call this again for each epoch started after [`Output::BeginEpoch`]. It
+    /// gives no rights to a node that is not the owner.
     pub fn ordering(&mut self, now: Instant, position: Position) {
         self.listen(now);
         self.moves_on(now, position);
@@ -159,7 +162,7 @@ impl Membership {
         self.grants.applied(self.applied);
         if let Some(term) = self.term.as_mut().filter(|term| !term.over) {
             term.epoch = Some(position.epoch);
-            // The last epoch may have ended before its record that a node is known was durable.
+            // The previous epoch may have ended before its `Known` record was durable.
             term.known.clear();
             term.begun = term.begun.max(position);
             let end = term.proof + self.times.lease;
@@ -168,29 +171,32 @@ impl Membership {
         self.look(now);
     }
 
-    /// This owner is the first that the cluster has ever had: there was nobody to grant anybody anything.
+    /// Records that this is the cluster's first owner, so there are no earlier leases.
     pub(crate) const fn is_first_owner(&mut self) {
         if let Some(term) = &mut self.term {
             term.book.has_no_earlier();
         }
     }
 
-    /// An owner without its copy gives nothing but time, to others and to itself, before its next epoch.
+    /// Clears the term's epoch. An owner that has lost its replica grants only the right to keep
+    /// running, even to itself, until its next epoch.
     pub(super) fn begins_anew(&mut self) {
         if let Some(term) = &mut self.term {
             term.epoch = None;
         }
     }
 
-    /// The owner is about to write the transaction at this position. From now on no node acts under a new grant without it.
+    /// Records that the owner is about to write the transaction at `position`. A node must apply it
+    /// before acting under any later grant.
     pub fn begun(&mut self, position: Position) {
         if let Some(term) = &mut self.term {
             term.begun = term.begun.max(position);
         }
     }
 
-    /// From when on this owner may answer requests, *latest* reads and "done": an earlier owner has surely stopped by then.
-    /// None when it owns nothing, or its epoch has not begun.
+    /// Returns when this owner may start to serve requests and *latest* reads and to acknowledge
+    /// changes. Every earlier owner has stopped by then. Returns `None` if this node is not the
+    /// owner or its epoch has not started.
     #[must_use]
     pub fn orders_from(&self) -> Option<Instant> {
         let term = self.ownership().filter(|_| self.may_order());
@@ -198,17 +204,18 @@ impl Membership {
             .map(|term| term.orders_from)
     }
 
-    /// When every earlier owner has surely stopped giving orders; none when this node owns nothing.
+    /// Returns when every earlier owner is certain to have stopped leading, or `None` if this node
+    /// is not the owner.
     pub(crate) fn settled_from(&self) -> Option<Instant> {
         self.ownership().map(|term| term.orders_from)
     }
 
-    /// When the latest clean round was sent; none when this node owns nothing.
+    /// Returns when the last clean round was sent, or `None` if this node is not the owner.
     pub(crate) fn proved_at(&self) -> Option<Instant> {
         self.ownership().map(|term| term.proof)
     }
 
-    /// The owner's book; none when this node owns nothing.
+    /// Returns the lease table, or `None` if this node is not the owner.
     #[must_use]
     pub fn book(&self) -> Option<&Book> {
         self.ownership().map(|term| &term.book)
@@ -226,19 +233,19 @@ impl Membership {
         }
     }
 
-    /// An expelled owner orders nothing.
+    /// Returns whether this node may lead, which an expelled owner may not.
     fn may_order(&self) -> bool {
         let standing = self.nodes.get(&self.me);
         standing.is_some_and(|standing| *standing != NodeStanding::Expelled)
             || !self.stands(Guard::ExpelledWinnerParks)
     }
 
-    /// Does the database say that this node is none any more?
+    /// Returns whether the database shows this node as expelled or removed.
     pub(crate) fn is_expelled(&self) -> bool {
         !self.nodes.is_empty() && !self.may_order()
     }
 
-    /// An owner that finds itself expelled gives the disk away.
+    /// Parks the disk if this owner has been expelled.
     pub(super) fn park_if_expelled(&mut self) {
         let expelled = self.is_expelled();
         if let Some(term) = self.term.as_mut().filter(|term| !term.over && !term.parks)
@@ -249,7 +256,7 @@ impl Membership {
         }
     }
 
-    /// An epoch was heard of.
+    /// Handles an epoch seen in a message or transaction.
     pub(super) fn saw(&mut self, now: Instant, epoch: Epoch) {
         self.epoch = self.epoch.max(epoch);
         let (answers, ends) = (
@@ -271,7 +278,8 @@ impl Membership {
         }
     }
 
-    /// The node of this life has stopped everything, and takes no grant any more.
+    /// Records that this incarnation of `node` has stopped all its groups and accepts no more
+    /// grants.
     pub(super) fn left(&mut self, node: NodeNumber, life: Life) {
         let any_life = !self.stands(Guard::LeavingNamesLife);
         if let Some(term) = &mut self.term {
@@ -279,7 +287,7 @@ impl Membership {
         }
     }
 
-    /// Answers a heartbeat with as much time as the last proof is good for.
+    /// Replies to a heartbeat with the longest lease that the last proof allows.
     pub(super) fn grant(&mut self, now: Instant, to: NodeNumber, answers: Heard) {
         let expelled = self.nodes.get(&to) == Some(&NodeStanding::Expelled);
         let deaf = !self.acknowledges(to);
@@ -299,7 +307,8 @@ impl Membership {
         let Some(since) = proof.max(promised) else {
             return;
         };
-        // What runs there may be what only lost records name. So it comes to an end, unless the node learns what is true now.
+        // An outdated node may be running groups that only lost records assigned to it. Let its
+        // lease expire unless it catches up.
         let runs = if term.epoch.is_none() || self.is_up_to_date(to) {
             since
         } else {
@@ -319,7 +328,7 @@ impl Membership {
         if age(since) >= lease {
             return;
         }
-        // A grant without any time left must not postpone the node's end in the book.
+        // A grant with no time left must not extend the node's expiry in the lease table.
         let end = |since: Instant| match lease.saturating_sub(age(since)) {
             left if left.is_zero() => Instant::ZERO,
             left => now + self.elsewhere(left),

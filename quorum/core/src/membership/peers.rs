@@ -1,4 +1,4 @@
-//! The other nodes, as this one hears them.
+//! Tracks the other nodes through their heartbeats.
 
 use super::datagram::{Datagram, Heard, Heartbeat, Says};
 use super::heed::Heed;
@@ -6,44 +6,46 @@ use super::{Guard, Membership, MembershipEvent, NodeStanding, Output};
 use crate::Instant;
 use crate::ids::{DiskSince, Life, NodeNumber, Position};
 
-/// Another node, as this one sees it.
+/// This node's view of a peer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub struct Seen {
-    /// It.
+    /// The peer's number.
     pub node: NodeNumber,
-    /// Its service's last start that was heard of.
+    /// The peer's last known incarnation.
     pub life: Option<Life>,
-    /// It is heard.
+    /// Whether the peer's heartbeats are arriving.
     pub heard: bool,
-    /// Since then it has been heard, or not.
+    /// When `heard` last changed.
     pub since: Instant,
-    /// To an owner: it is granted a lease. To others: it says that it has one, or that it owns the disk.
+    /// On the owner, whether the peer is being granted a lease. Elsewhere, whether it claims to
+    /// have a lease or to own the disk.
     pub member: bool,
-    /// It is heard, has a lease, and hears no owner. So it is when the quorum disk is silent.
+    /// Whether the peer is reachable and has a lease but no owner, as happens when the quorum disk
+    /// is unresponsive.
     pub waits: bool,
-    /// It is heard, and has not left.
+    /// Whether the peer is reachable and has not left.
     pub is_there: bool,
-    /// How far its copy of the database is, by its last word.
+    /// The last reported position of the peer's replica.
     pub applied: Position,
 }
 
-/// What is known of another node.
+/// The state kept for a peer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Peer {
     last: Option<Heard>,
     heard_at: Heed,
     pub(super) heard: bool,
     since: Instant,
-    /// The last heartbeat of this node's present life that it has acknowledged.
+    /// The last heartbeat of this node's current incarnation that the peer has acknowledged.
     acknowledged: Option<u64>,
     pub(super) says: Says,
     pub(super) applied: Position,
-    /// By which change it knows the quorum disk.
+    /// The last quorum disk change that the peer has.
     pub(super) disk_since: Option<DiskSince>,
-    /// The owner grants it a lease.
+    /// Whether this node, as the owner, grants the peer a lease.
     granted: bool,
-    /// When it was last this node's member.
+    /// When the peer was last a member under this owner.
     pub(super) member_at: Option<Heed>,
 }
 
@@ -63,17 +65,17 @@ impl Peer {
         }
     }
 
-    /// Its last heartbeat.
+    /// Returns the peer's last heartbeat.
     pub(super) fn last(&self) -> Option<Heard> {
         self.last
     }
 
-    /// It is heard, and takes part.
+    /// Returns whether the peer is reachable and has neither left nor parked.
     pub(super) fn takes_part(&self) -> bool {
         self.heard && !matches!(self.says, Says::Leaves | Says::Parked | Says::GaveWay)
     }
 
-    /// Notes what it says. False when that is known already, or was overtaken by something later.
+    /// Records a heartbeat. Returns `false` if it is a duplicate or out of order.
     fn hear(&mut self, datagram: &Datagram, heartbeat: &Heartbeat, me: Life, heed: Heed) -> bool {
         let same = self.last.filter(|last| last.life == datagram.life);
         if same.is_some_and(|last| last.number > heartbeat.number) {
@@ -98,7 +100,7 @@ impl Peer {
 }
 
 impl Membership {
-    /// Every other node of the database.
+    /// Iterates over all other nodes in the database.
     pub fn others(&self) -> impl Iterator<Item = Seen> {
         let owns = self.ownership().is_some();
         self.peers.iter().map(move |(node, peer)| Seen {
@@ -121,7 +123,8 @@ impl Membership {
         })
     }
 
-    /// A heartbeat: who sends it lives, wants a grant of an owner, and asks for a promise if it is one.
+    /// Handles a heartbeat, which shows that the sender is alive and requests a grant or, from an
+    /// owner, a promise.
     pub(super) fn heartbeat(&mut self, now: Instant, datagram: &Datagram, heartbeat: &Heartbeat) {
         let (from, heed, me) = (datagram.from, self.listener.heed(), self.life);
         let peer = self.peers.get_mut(&from);
@@ -147,13 +150,14 @@ impl Membership {
         }
     }
 
-    /// Is its copy of the database of the same epoch as this node's?
+    /// Returns whether the peer's replica is in the same epoch as the local one.
     pub(super) fn is_up_to_date(&self, node: NodeNumber) -> bool {
         let peer = self.peers.get(&node);
         peer.is_some_and(|peer| peer.applied.epoch == self.applied.epoch)
     }
 
-    /// Does this node hear what is sent to it? Being heard oneself is no sign of that.
+    /// Returns whether the peer receives this node's heartbeats. Receiving the peer's does not
+    /// prove that.
     pub(super) fn acknowledges(&self, node: NodeNumber) -> bool {
         let Some(peer) = self.peers.get(&node) else {
             return false;
@@ -195,7 +199,7 @@ impl Membership {
         self.make_new_nodes_known(now);
     }
 
-    /// Is every other node a member, or surely over?
+    /// Returns whether every other node is either a member or certain to have stopped.
     pub(super) fn everybody_is_settled(&self, now: Instant) -> bool {
         let Some(book) = self.book() else {
             return false;
@@ -206,7 +210,8 @@ impl Membership {
             .all(|(node, peer)| peer.granted || now >= book.runs_end(*node) + stop)
     }
 
-    /// A new node may contend when every other one has applied its admission, or can do nothing any more.
+    /// Lets a new node contend once every other node has applied its admission or has no lease
+    /// left.
     fn make_new_nodes_known(&mut self, now: Instant) {
         let Some(term) = self.ownership().filter(|term| term.epoch.is_some()) else {
             return;
@@ -237,14 +242,14 @@ impl Membership {
         }
     }
 
-    /// The log did not take the record for [`Output::Known`], so that output is due again.
+    /// Makes [`Output::Known`] due again, because its record could not be logged.
     pub(crate) fn repeat_known(&mut self, node: NodeNumber) {
         if let Some(term) = &mut self.term {
             term.known.remove(&node);
         }
     }
 
-    /// May this node touch the quorum disk at all?
+    /// Returns whether this node may access the quorum disk at all.
     pub(super) fn may_contend(&self) -> bool {
         match self.nodes.get(&self.me) {
             Some(NodeStanding::Full) => !self.leaving && self.has_the_disk_that_counts(),

@@ -1,13 +1,15 @@
-//! A silent disk stops no service: how all nodes together give time that the disk cannot give.
+//! Keeps groups running while the quorum disk is unresponsive, by unanimous agreement of the nodes.
 //!
-//! An owner's heartbeat is a question to every other node. The answer is a promise: *if I ever take the disk, I count the
-//! leases under earlier owners from now on*. When every node of the database has promised, nobody can count a lease from
-//! before the question. So what runs may go on for a lease from then on, as if the disk had answered.
+//! An owner's heartbeat requests a promise from every other node: *if I ever take the disk, I count
+//! earlier owners' leases from now*. Once every node in the database has promised, none can count a
+//! lease from before the request. Running groups may therefore continue for one lease from that
+//! time, as if the disk had responded.
 //!
-//! That gives time, and nothing else. Nothing is started, read or written by it.
+//! Promises only extend the right to keep running. They do not allow starts, reads or writes.
 //!
-//! A disk with a volatile cache can forget that a node was evicted. That node could then take the disk without ever having promised
-//! anything. So promises give no time while the removal of a node may still be in such a cache.
+//! A disk with a volatile cache can lose the record that a node was evicted. That node could then
+//! take the disk without having promised anything. Promises therefore extend no lease while a
+//! node's removal may still be in such a cache.
 
 use super::datagram::{Body, Heard, Promise};
 use super::{Guard, Membership, NodeStanding};
@@ -15,13 +17,15 @@ use crate::Instant;
 use crate::ids::NodeNumber;
 use std::time::Duration;
 
-/// A disk that ignores flushes has written its cache back after this time. Linux does so after 30 to 35 s.
+/// Time after which a disk that ignores flushes is assumed to have written back its cache. Linux
+/// does so after 30 to 35 s.
 const WRITTEN_BACK: Duration = Duration::from_mins(1);
 
 impl Membership {
-    /// An owner asks, or one whose disk is silent.
+    /// Replies to a promise request from an owner, or from a former owner whose disk is
+    /// unresponsive.
     pub(super) fn promise(&mut self, now: Instant, to: NodeNumber, answers: Heard) {
-        // An owner's book is made, and would not change by a promise.
+        // An owner has already built its lease table, so it could not honour a promise.
         if self.ownership().is_some() && self.stands(Guard::OwnersPromiseNothing) {
             return;
         }
@@ -29,7 +33,7 @@ impl Membership {
         self.send(to, Body::Promise(Promise { answers }));
     }
 
-    /// A node has promised.
+    /// Handles a peer's promise.
     pub(super) fn promised(&mut self, from: NodeNumber, promise: &Promise) {
         if promise.answers.life != self.life && self.stands(Guard::PromiseNamesLife) {
             return;
@@ -45,16 +49,18 @@ impl Membership {
         }
     }
 
-    /// When the question was sent that every other node has answered, or a later one. None when one is missing.
+    /// Returns the send time of the latest request that all other nodes' promises cover, or `None`
+    /// if a node has not promised.
     ///
-    /// A later promise contains the earlier one, so it need not be the same question.
+    /// A later promise implies the earlier ones, so the nodes need not have replied to the same
+    /// request.
     pub(super) fn promised_by_all(&self) -> Option<Instant> {
         let term = self.term.as_ref()?;
         let all = self.stands(Guard::EveryNodeAnswers);
         let asked = |(node, standing): &(&NodeNumber, &NodeStanding)| {
             **node != self.me && (all || **standing != NodeStanding::Expelled)
         };
-        // Without any other node the question is answered when it is asked.
+        // With no other nodes, a request succeeds as soon as it is sent.
         let asked_last = self.beats.latest()?;
         let is_recent = |removed_at: Instant| asked_last < removed_at + WRITTEN_BACK;
         if self.removed_at.is_some_and(is_recent) && self.stands(Guard::RemovedNodesAreMissed) {

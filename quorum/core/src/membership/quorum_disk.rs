@@ -1,38 +1,41 @@
-//! Which quorum disk counts when two nodes own one each.
+//! Decides which quorum disk is authoritative when two nodes each own one.
 //!
-//! A cluster that was recovered on another disk may meet a node that was off meanwhile. That node knows only the disk from before,
-//! whose log is whole, and can become an owner there. Both owners have clean rounds, and each could begin an epoch above that of the
-//! other for ever. So between them no epoch decides, but the change that named the disk:
+//! A cluster that was recovered on another disk may meet a node that was off at the time. That node
+//! knows only the old disk, whose log is intact, and can become its owner. Both owners complete
+//! clean rounds, and could outbid each other's epochs forever. The conflict is therefore resolved
+//! by the change that named the disk, not by epochs:
 //!
 //! ```text
-//!   a, b: "the quorum disk is wwid-2, since 8.1"  ──heartbeat──►  c: "…is wwid-1, since the cluster was created"
-//!                                                                 c gives its disk back, and takes the copy of a or b
+//!   a, b: "wwid-2, since 8.1"  ──heartbeat──►  c: "wwid-1, since the cluster was created"
+//!                                              c releases its disk and fetches a's or b's replica
 //! ```
 //!
 //! Invariants:
-//! * an owner whose database lacks the latest change of the quorum disk orders nothing more from the first word of it on;
-//! * what such an owner says of itself, grants or asks means nothing to a node that knows the later change;
-//! * a node that has heard of a later change leaves its disk alone for as long as it hears somebody who has that change. Once it has
-//!   had to give its disk back, it leaves that alone until it has the change itself.
+//! * an owner whose database lacks the latest quorum disk change stops leading as soon as it learns
+//!   of that change;
+//! * a node that knows the later change ignores such an owner's claims, grants and requests;
+//! * a node that has learnt of a later change does not contend while a node with that change is
+//!   reachable. Once it has had to release its disk, it does not contend until it has the change
+//!   itself.
 
 use super::datagram::{Datagram, Says};
 use super::{Guard, Membership, Output};
 use crate::Instant;
 use crate::ids::{DiskSince, NodeNumber};
 
-/// What this node knows of the changes of the quorum disk.
+/// What this node knows about quorum disk changes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct QuorumDisk {
-    /// By its own copy of the database.
+    /// The last change in the local replica.
     own: DiskSince,
-    /// The latest that it has heard of, in this life.
+    /// The latest change that this incarnation has learnt of.
     latest: DiskSince,
-    /// It has given its disk back for that.
+    /// Whether this node released its disk because of `latest`.
     given_back: bool,
 }
 
 impl Membership {
-    /// By this node's copy of the database the quorum disk was named by this change.
+    /// Sets the change that named the quorum disk according to the local replica.
     pub fn quorum_disk(&mut self, since: DiskSince) {
         let disk = &mut self.quorum_disk;
         disk.own = since;
@@ -40,18 +43,21 @@ impl Membership {
         disk.given_back &= since < disk.latest;
     }
 
-    /// By which change that node knows the quorum disk; none of released programs, and of whoever was not heard.
+    /// Returns the last quorum disk change that `node` has, or `None` if it runs an older version
+    /// or has sent no heartbeat.
     pub(crate) fn disk_known_by(&self, node: NodeNumber) -> Option<DiskSince> {
         self.peers.get(&node)?.disk_since
     }
 
-    /// What goes with each message. Before its epoch has begun an owner does not know yet what the log says.
+    /// Returns the disk change to send with each message. An owner sends `None` until its epoch
+    /// starts, because it has not read the log yet.
     pub(super) fn knows_disk_since(&self) -> Option<DiskSince> {
         let reads_log = self.ownership().is_some_and(|term| term.epoch.is_none());
         (!reads_log).then_some(self.quorum_disk.own)
     }
 
-    /// Notes what the sender knows of the quorum disk. Does it lack the latest change of that? Released programs do not tell.
+    /// Records the sender's disk change and returns whether it is outdated. Older versions do not
+    /// send one.
     pub(super) fn lacks_the_disk(&mut self, datagram: &Datagram) -> bool {
         let Some(theirs) = datagram.disk_since else {
             return false;
@@ -61,13 +67,14 @@ impl Membership {
         theirs < disk.latest && self.stands(Guard::OldDisksHaveNoOwner)
     }
 
-    /// Is this node's own copy without the latest change? Then it starts nothing by that copy.
+    /// Returns whether the local replica lacks the latest disk change, in which case this node
+    /// starts no groups.
     pub(super) fn lacks_the_latest_disk(&self) -> bool {
         let disk = &self.quorum_disk;
         disk.own < disk.latest && self.stands(Guard::LatestDiskCounts)
     }
 
-    /// May this node contend for the disk that it knows?
+    /// Returns whether this node may contend for the disk named in its replica.
     pub(super) fn has_the_disk_that_counts(&self) -> bool {
         let latest = self.quorum_disk.latest;
         let knows = |since: Option<DiskSince>| since == Some(latest);
@@ -79,7 +86,7 @@ impl Membership {
         !self.lacks_the_latest_disk() || !self.quorum_disk.given_back && !is_told()
     }
 
-    /// An owner gives a disk back that counts no more.
+    /// Makes an owner release a disk that has been superseded.
     pub(super) fn give_back_an_old_disk(&mut self, now: Instant) {
         let orders = self.ownership().is_some_and(|term| term.epoch.is_some());
         if orders && self.lacks_the_latest_disk() {
@@ -93,7 +100,8 @@ impl Membership {
 }
 
 impl Says {
-    /// The same of a node whose disk counts no more: it owns nothing, and follows nobody.
+    /// Converts the state of a node with a superseded disk, which counts as neither an owner nor a
+    /// member.
     pub(super) const fn without_the_disk(self) -> Self {
         match self {
             Self::Owns(_) | Self::Follows(_) | Self::Overdue(_) => Self::Seeks,

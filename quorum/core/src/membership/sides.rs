@@ -1,8 +1,8 @@
 //! The sides of a partition, as this node sees them.
 //!
-//! A challenger's side is the nodes that answer it and get no grants either. An owner's side is its
-//! members. Both need packets to pass in both directions: if being heard were enough, two nodes on
-//! one-way links could each count a majority, and the disk would pass back and forth.
+//! A challenger's side consists of the nodes that acknowledge it and get no grants either. An
+//! owner's side consists of its members. Both require packets to pass in both directions. Otherwise
+//! two nodes on one-way links could each count a majority, and the disk would pass back and forth.
 //!
 //! These rules need protocol level 2, and reservation keys to carry the result, which SCSI-2 lacks.
 
@@ -10,7 +10,7 @@ use super::{Membership, NodeStanding, Says};
 use crate::ids::{Mode, NodeNumber};
 
 impl Membership {
-    /// Turns the rules for partitions on, if the cluster has the level for them.
+    /// Enables the partition rules if the cluster's protocol level supports them.
     pub(crate) fn use_sides(&mut self, has_level: bool) {
         self.uses_sides = has_level && self.times.mode == Mode::Persistent;
     }
@@ -47,7 +47,8 @@ impl Membership {
         member_at.is_some_and(|at| self.listener.heed().since(at) <= grace)
     }
 
-    /// Whether this peer answers, and has no owner or has missed its owner's last grant.
+    /// Returns whether the peer acknowledges this node, and has no owner or has missed its owner's
+    /// last grant.
     pub(super) fn lacks_an_owner_too(&self, node: NodeNumber) -> bool {
         let lacks = self.peers.get(&node).is_some_and(|peer| {
             let lacks = match peer.says {

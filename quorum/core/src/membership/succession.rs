@@ -1,15 +1,18 @@
-//! Who contends for the quorum disk, and when.
+//! Decides which nodes contend for the quorum disk, and when.
 //!
-//! Whoever has had a lease contends when its owner is silent, or says itself that its proof is old. Whoever has just booted
-//! looks for others first. Of those that hear each other two contend at a time, in the order of their numbers. When they
-//! have had time enough to win, the next two try. The winner calls, and the others withdraw.
+//! A node that has had a lease contends when its owner is unreachable or reports an old proof. A
+//! node that has just booted runs discovery first. Among the nodes that can reach each other, two
+//! contend at a time, in node order. Once they have had enough time to win, the next two try. The
+//! winner announces itself, and the others withdraw.
 //!
-//! From protocol level 2 on, an owner that is heard but grants nothing counts as silent,
-//! because it may be unable to hear.
+//! From protocol level 2 on, an owner that sends heartbeats but no grants counts as unreachable,
+//! because it may be unable to receive.
 //!
-//! After a power cut nothing runs anywhere, and nobody knows. An owner that no network leads to may have lived until a moment
-//! ago: only a key that it has not removed proves that it has granted nothing since. So whoever boots stands in line at the disk
-//! while it looks for others, and the leases of before are counted from then. Without a link it looks for nobody, and waits for one.
+//! After a power cut no groups are running, but no node can know that. An owner that is cut off
+//! from the network may have been alive a moment ago, and only a key that it has failed to remove
+//! proves that it has granted nothing since. A booting node therefore registers with the disk
+//! during discovery, and earlier leases are counted from then. Discovery does not start until the
+//! node has a network link.
 
 use super::datagram::{Age, Says};
 use super::heed::Heed;
@@ -19,42 +22,44 @@ use crate::Instant;
 use crate::ids::{Mode, NodeNumber};
 use std::time::Duration;
 
-/// Whoever gives way leaves the disk alone for so long: the others look for its mark now and then only, and do not hear of it.
+/// How long a node that yields the disk refrains from contending. The other nodes cannot be
+/// notified, and check for its mark only periodically.
 const GIVEN_WAY: Duration = Duration::from_secs(30);
 
-/// So many contend at a time.
+/// Number of nodes that contend at the same time.
 const AT_A_TIME: usize = 2;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Succession {
-    /// The last owner that was heard.
+    /// The last owner that this node received a message from.
     owner: Option<NodeNumber>,
-    /// When it last granted this node something under a young proof.
+    /// When that owner last sent this node a grant with a recent proof.
     granted_at: Option<Heed>,
-    /// This node waits for an owner from then on, for so long.
+    /// When this node started to wait for an owner. The wait lasts for `timeout`.
     since: Heed,
     patience: Duration,
     why: Suspicion,
-    /// It has waited in vain, and said so.
+    /// Whether the wait has timed out and the suspicion was reported.
     pub(super) suspected: bool,
     pub(super) contending: bool,
-    /// The end of the last turn that this node was given for good.
+    /// The end of the last turn that was irrevocably given to this node.
     turn_ends: Heed,
-    /// It has a key on the disk, and takes nothing yet.
+    /// Whether this node has registered its key but may not take the disk yet.
     in_line: bool,
-    /// This node gave the disk away, and has heard of no owner since.
+    /// Whether this node parked the disk and has seen no owner since.
     pub(super) parked: bool,
-    /// It is giving the disk to a better node, and then leaves it alone for this long.
+    /// If this node is yielding the disk to a better node, how long it then refrains from
+    /// contending.
     gives_way: Option<Duration>,
-    /// It parks the disk, or has parked it, for another side of a partition.
+    /// Whether this node is parking, or has parked, the disk for the other side of a partition.
     pub(super) for_another_side: bool,
-    /// The disk is promised to this node.
+    /// The designated next owner.
     heir: Option<NodeNumber>,
-    /// No network has led to this node since its host was switched on: it looks for others when one does.
+    /// Whether this node has had no network link since boot. Discovery starts once it has one.
     waits_for_link: bool,
     /// This node received no changes from its last owner.
     lags: bool,
-    /// It had no connection for changes to any other node then.
+    /// Whether this node had no replication connection to any other node at that time.
     is_unconnected: bool,
 }
 
@@ -80,7 +85,7 @@ impl Succession {
         }
     }
 
-    /// This node has taken the disk.
+    /// Records that this node has taken the disk.
     pub(super) fn owns(&mut self, me: NodeNumber) {
         (self.owner, self.granted_at) = (Some(me), None);
         (self.contending, self.suspected, self.parked) = (false, false, false);
@@ -88,7 +93,7 @@ impl Succession {
         self.keeps_the_disk();
     }
 
-    /// Forgets an intention to give way.
+    /// Cancels the intention to yield the disk.
     const fn keeps_the_disk(&mut self) {
         (self.gives_way, self.for_another_side) = (None, false);
     }
@@ -99,19 +104,20 @@ impl Succession {
 }
 
 impl Membership {
-    /// The owner is to give the disk to this node; none when it keeps it. The others leave it the first turn.
+    /// Sets the node that the owner will hand the disk to, or `None` if no hand-over is planned.
+    /// That node gets the first turn.
     pub const fn heir(&mut self, heir: Option<NodeNumber>) {
         self.succession.heir = heir;
     }
 
     /// Records whether this node receives no changes from its owner, and whether it has no
-    /// connection for them at all.
+    /// replication connection at all.
     pub(crate) const fn lags(&mut self, lags: bool, is_unconnected: bool) {
         self.succession.lags = lags;
         self.succession.is_unconnected = is_unconnected;
     }
 
-    /// Whether this node can hear nobody at all, since no network has led to it from its boot on.
+    /// Sets whether this node is isolated because it has had no network link since boot.
     pub fn waits_for_link(&mut self, now: Instant, waits: bool) {
         if self.succession.waits_for_link != waits {
             self.listen(now);
@@ -121,7 +127,7 @@ impl Membership {
         }
     }
 
-    /// Without a link nobody is looked for: that begins when there is one.
+    /// Extends the discovery period while this node has no network link.
     fn keep_looking_for_others(&mut self) {
         if self.succession.waits_for_link && self.stands(Guard::LinksComeFirst) {
             let waited = self.listener.heed().since(self.succession.since);
@@ -129,18 +135,19 @@ impl Membership {
         }
     }
 
-    /// This node is about to give the disk away because no network leads to it.
+    /// Records that this node is about to yield the disk because it is cut off from the network.
     pub const fn gives_way(&mut self) {
         self.succession.gives_way = Some(GIVEN_WAY);
     }
 
-    /// This node is about to give the disk to a better side, which needs at most a turn to take it.
+    /// Records that this node is about to yield the disk to a better side, which needs at most one
+    /// turn to take it.
     pub(crate) fn gives_way_for_a_turn(&mut self) {
         self.succession.gives_way = Some(self.times.turn());
         self.succession.for_another_side = true;
     }
 
-    /// The log has ended before it took the mark of the hand-over.
+    /// Cancels a hand-over because the log was closed before the parked mark was written.
     pub(crate) const fn has_not_given_way(&mut self) {
         self.succession.keeps_the_disk();
     }
@@ -149,13 +156,13 @@ impl Membership {
         self.succession.contending || self.succession.in_line
     }
 
-    /// Whether the last grant is half as old as one that makes this node suspect its owner.
+    /// Returns whether the last grant is older than half the suspicion timeout.
     pub(super) fn is_grant_overdue(&self) -> bool {
         let is_old = |at| self.listener.heed().since(at) > self.times.suspicion() / 2;
         self.uses_sides && self.succession.granted_at.is_some_and(is_old)
     }
 
-    /// This node has left the disk alone for a while, and need not do so any more.
+    /// Restarts discovery once this node no longer needs to stay off the disk.
     pub(crate) fn looks_again(&mut self, now: Instant) {
         self.listen(now);
         if self.ownership().is_none() && self.follows().is_none() {
@@ -163,14 +170,14 @@ impl Membership {
         }
     }
 
-    /// It has given the disk away, and waits for another owner.
+    /// Starts waiting for another owner after this node has parked the disk.
     pub(super) fn has_parked(&mut self) {
         let patience = self.succession.gives_way.take();
         self.waits_for_an_owner(patience.unwrap_or(self.times.discovery));
         self.succession.parked = true;
     }
 
-    /// The node that a disk which was given away is left to, if it is there.
+    /// Returns the designated successor for a parked disk, if that node is available.
     fn heir_of_parked(&self) -> Option<NodeNumber> {
         let parked = self.succession.why == Suspicion::Parked;
         let takes_part = |heir: &NodeNumber| {
@@ -181,7 +188,7 @@ impl Membership {
             .filter(|_| self.stands(Guard::HeirGoesFirst))
     }
 
-    /// The owner that this node has a lease of, and hears.
+    /// Returns the owner from which this node is currently receiving grants.
     pub(super) fn follows(&self) -> Option<NodeNumber> {
         let heed = self.listener.heed();
         let granted_at = self.succession.granted_at?;
@@ -190,14 +197,15 @@ impl Membership {
         self.succession.owner.filter(|_| fresh)
     }
 
-    /// When this node will have waited long enough for an owner; none when it need not wait.
+    /// Returns when the wait for an owner times out, or `None` if this node is not waiting.
     pub(super) fn patience_ends(&self) -> Option<Instant> {
         let ends = self.succession.ends();
         let waits = self.ownership().is_none() && ends > self.listener.heed();
         waits.then(|| self.listener.when(ends))
     }
 
-    /// Nobody is suspected before this has passed without a word of an owner.
+    /// Restarts the wait for an owner. No owner is suspected until `timeout` has passed without a
+    /// message from one.
     pub(super) fn waits_for_an_owner(&mut self, patience: Duration) {
         let succession = &mut self.succession;
         (succession.since, succession.patience) = (self.listener.heed(), patience);
@@ -206,7 +214,7 @@ impl Membership {
         succession.why = Suspicion::Silent;
     }
 
-    /// There is nothing to wait for.
+    /// Suspects the owner immediately, without waiting for the timeout.
     pub(super) fn suspect(&mut self, why: Suspicion) {
         let heed = self.listener.heed();
         let succession = &mut self.succession;
@@ -216,24 +224,25 @@ impl Membership {
         }
     }
 
-    /// Another node says what it is.
+    /// Handles the state that a peer announces.
     pub(super) fn hears_of_an_owner(&mut self, now: Instant, from: NodeNumber, says: Says) {
         match says {
             Says::Owns(proof) => {
                 let is_known = self.succession.owner == Some(from);
                 let is_young = proof.span() <= self.times.old_proof();
-                // Only a grant shows that the owner also hears this node.
+                // Only a grant proves that the owner also receives from this node.
                 if !(self.uses_sides && is_known && is_young) {
                     self.hears_owner(now, from, proof);
                 }
             }
             Says::Parked if self.succession.owner == Some(from) => self.suspect(Suspicion::Parked),
-            // If the other side does not take the disk, the former owner must get it back: only that
-            // node knows not to give way again.
+            // If the other side does not take the disk, the former owner must get it back: only
+            // that node knows not to give way again.
             Says::GaveWay if self.follows() == Some(from) => {
                 self.waits_for_an_owner(self.times.turn() + self.times.arbitration.challenge_wait);
             }
-            // A broken link to the owner is no reason to disturb it for ever.
+            // Other nodes still follow the owner, so a broken link is no reason to keep challenging
+            // it.
             Says::Follows(owner) | Says::Overdue(owner) if owner != self.me => {
                 let without_lease = !self.lease().runs(now) && self.term.is_none();
                 if without_lease && self.stands(Guard::OthersAreBelieved) && !self.has_majority() {
@@ -252,7 +261,8 @@ impl Membership {
         }
     }
 
-    /// An owner is heard, whose proof has this age. Tells whether that is young.
+    /// Handles a message from an owner whose proof has this age. Returns whether the proof is
+    /// recent.
     fn hears_owner(&mut self, now: Instant, from: NodeNumber, proof: Age) -> bool {
         let old = proof.span() > self.times.old_proof() && self.stands(Guard::OldProofIsSuspect);
         let known = self.succession.owner == Some(from);
@@ -275,13 +285,13 @@ impl Membership {
         (succession.suspected, succession.parked) = (false, false);
         if !known {
             succession.granted_at = None;
-            // It answers heartbeats, and the next one may be far.
+            // Grants are replies to heartbeats, so do not wait for the next regular one.
             self.beat(now, Some(from));
         }
         true
     }
 
-    /// An owner has granted something under its own proof.
+    /// Handles a grant that is backed by the owner's own proof.
     pub(super) fn is_granted_by(&mut self, now: Instant, from: NodeNumber, proof: Age) {
         if self.hears_owner(now, from, proof) {
             self.succession.granted_at = Some(self.listener.heed());
@@ -292,7 +302,7 @@ impl Membership {
         }
     }
 
-    /// Contends, or withdraws.
+    /// Starts or stops contending for the disk.
     pub(super) fn look_at_the_disk(&mut self) {
         self.park_if_expelled();
         if self.ownership().is_some() {
@@ -336,7 +346,8 @@ impl Membership {
         }
     }
 
-    /// It has just booted, and nobody has told it of an owner. Under SCSI-2 there is no line: each challenge resets the disk.
+    /// Returns whether to register during discovery: this node has just booted and knows of no
+    /// owner. SCSI-2 does not support this, because each challenge resets the disk.
     fn boots_in_line(&self) -> bool {
         let succession = &self.succession;
         let looks = succession.since == Heed::BEGINNING && !succession.waits_for_link;
@@ -352,11 +363,11 @@ impl Membership {
         if !in_vain {
             return self.succession.contending && !self.stands(Guard::WinnerIsHeard);
         }
-        // A silent disk may still be held by who was its owner.
+        // A former owner may still be the holder of an unresponsive disk.
         self.term.is_some() || self.has_its_turn() || !self.stands(Guard::TwoAtATime)
     }
 
-    /// How many turns have passed without an owner.
+    /// Returns the number of turns that have passed without an owner.
     fn turn(&self) -> u32 {
         let waited = self.listener.heed().since(self.succession.ends());
         let turn = waited.as_nanos() / self.times.turn().as_nanos().max(1);
@@ -364,12 +375,13 @@ impl Membership {
     }
 
     fn has_its_turn(&self) -> bool {
-        // Turns depend on which nodes are heard. If a late heartbeat or a restarted node could end
-        // one, the contender would give back the disks that it has just won.
+        // Turns depend on which nodes are reachable. If a late heartbeat or a restarted node could
+        // end one, the contender would release the disks that it has just won.
         if self.succession.contending && self.listener.heed() < self.succession.turn_ends {
             return true;
         }
-        // Nodes that are heard from the other side of a partition do not contend for this one.
+        // Nodes on the other side of a partition do not contend for this side, even if their
+        // heartbeats arrive.
         let is_split = self.uses_sides && self.succession.why == Suspicion::Silent;
         let peers = self.peers.iter().filter(|(node, peer)| {
             peer.takes_part() && (!is_split || self.lacks_an_owner_too(**node))
@@ -377,8 +389,9 @@ impl Membership {
         let before = peers.clone().filter(|(node, _)| **node < self.me).count();
         let all = peers.clone().count() + 1;
         let turn = self.turn();
-        // A node that received no changes could probably not pass them on either. If the fault was
-        // the owner's, the members are equally far and connected to each other, so none waits.
+        // A node that received no changes probably could not replicate them either. If the owner
+        // was at fault, the members are at the same position and connected to each other, so none
+        // waits.
         let is_better =
             |(_, peer): (_, &Peer)| peer.applied > self.applied || self.succession.is_unconnected;
         if self.succession.lags && turn == 0 && peers.clone().any(is_better) {

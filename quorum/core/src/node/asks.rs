@@ -1,4 +1,4 @@
-//! Who waits for an answer: here, and on other nodes for which this one is the owner.
+//! Tracks pending change requests from local clients and, on the owner, from other nodes.
 
 use super::message::{Answer, Message, Request};
 use super::{Node, Now, Output};
@@ -10,28 +10,28 @@ use crate::update::{self, Caller, Reply};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A request of this node's own callers, until it is answered or its caller has gone.
+/// A local client's request, kept until it gets a reply or the client goes away.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Pending {
     request: Request,
-    /// It may have been sent once: from then on its id stays.
+    /// Whether the request may already have been sent, after which its id must not change.
     is_asked: bool,
-    /// It was last sent to this owner, and is sent again then.
+    /// The owner that the request was last sent to, and when to resend it.
     sent: Option<(NodeNumber, Instant)>,
-    /// It has its answer, and waits until that is everywhere.
+    /// Whether the request has its reply and is waiting for the change to be applied everywhere.
     answered: bool,
 }
 
-/// Whoever asked the owner.
+/// The origin of a request to the owner.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) struct Whom {
-    /// The node that it asked on.
+    /// The node on which the request was made.
     pub(super) node: NodeNumber,
-    /// By which that node knows it.
+    /// The request's identifier on that node.
     pub(super) ticket: u64,
 }
 
-/// All of them.
+/// All pending requests.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Asks {
     pending: BTreeMap<u64, Pending>,
@@ -39,11 +39,11 @@ pub(super) struct Asks {
     callers: BTreeMap<u64, Whom>,
 }
 
-/// A request without an answer is sent again after this.
+/// Interval at which a request is resent until it gets a reply.
 const AGAIN: Duration = Duration::from_millis(250);
 
 impl Asks {
-    /// So many may wait on one node.
+    /// Maximum number of pending requests per node.
     pub(super) const MOST: usize = 4096;
 
     pub(super) fn is_full(&self) -> bool {
@@ -64,8 +64,9 @@ impl Asks {
         self.pending.remove(&ticket);
     }
 
-    /// Those that this owner has to be asked now. `known` is this node's position in the owner's history. As long as its copy may be
-    /// of another one, as after a recovery, there is none: by an id from there nobody could tell whether a request is new.
+    /// Returns the requests to send to `owner` now. `known` is this node's position in the owner's
+    /// history. It is `None` while the replica may belong to another history, as after a recovery,
+    /// because an id from there would not show whether a request is new.
     pub(super) fn due(
         &mut self,
         now: Instant,
@@ -90,7 +91,8 @@ impl Asks {
         due
     }
 
-    /// There is no owner to ask again: whatever is due waits for one, and not for a time.
+    /// Clears expired resend timers while there is no owner. Those requests wait for an owner
+    /// instead.
     pub(super) fn wait_for_an_owner(&mut self, now: Instant) {
         for pending in self.pending.values_mut() {
             pending.sent = pending.sent.filter(|(_, again)| now < *again);
@@ -103,7 +105,8 @@ impl Asks {
             .min()
     }
 
-    /// The answer has come. None when nobody waits for it, or when it is asked again.
+    /// Records a reply. Returns `false` if no client is waiting for it or the request will be
+    /// resent.
     pub(super) fn answered(&mut self, ticket: u64, answer: &Answer) -> bool {
         let Some(pending) = self.pending.get_mut(&ticket) else {
             return false;
@@ -119,27 +122,29 @@ impl Asks {
         true
     }
 
-    /// It is everywhere. False when nobody waits for that.
+    /// Completes a request whose change is applied everywhere. Returns `false` if no client is
+    /// waiting for that.
     pub(super) fn everywhere(&mut self, ticket: u64) -> bool {
         self.pending.remove(&ticket).is_some()
     }
 
-    /// The owner that was asked is none any more: whoever waits to hear that a change is everywhere asks the next one, and
-    /// gets its first answer again.
+    /// Schedules all requests to be resent to the next owner. A request that is waiting for its
+    /// change to be applied everywhere gets its original reply again.
     pub(super) fn owner_changed(&mut self) {
         for pending in self.pending.values_mut() {
             (pending.sent, pending.answered) = (None, false);
         }
     }
 
-    /// A number for somebody who asks this owner.
+    /// Allocates a caller id for a request to this owner.
     pub(super) fn caller(&mut self, whom: Whom) -> Caller {
         self.next_caller += 1;
         self.callers.insert(self.next_caller, whom);
         Caller(self.next_caller)
     }
 
-    /// Who that was. `last`: nothing more is told.
+    /// Returns the origin of a caller's request. If `last` is set, no more replies follow and the
+    /// caller is removed.
     pub(super) fn whom(&mut self, caller: Caller, last: bool) -> Option<Whom> {
         if last {
             self.callers.remove(&caller.0)
@@ -148,7 +153,7 @@ impl Asks {
         }
     }
 
-    /// This node is no owner any more.
+    /// Drops all callers when this node stops being the owner.
     pub(super) fn term_ended(&mut self) {
         self.callers.clear();
         self.owner_changed();
@@ -156,13 +161,14 @@ impl Asks {
 }
 
 impl Node {
-    /// Somebody on this node asks for a change, perhaps once more. The answer has this ticket.
+    /// Submits a local change request, which may be a retry. The reply carries `ticket`.
     pub fn ask(&mut self, now: Now, ticket: u64, request: Request) {
         self.take_requests(vec![(ticket, request)], true);
         self.settle(now);
     }
 
-    /// Several have asked by now, each with its ticket. All that is new: an id begins where this node's copy is when it is first sent.
+    /// Submits a batch of new requests, each with its ticket. Each id gets the replica's position
+    /// at the time it is first sent.
     pub fn ask_all(&mut self, now: Now, asked: Vec<(u64, Request)>) {
         self.take_requests(asked, false);
         self.settle(now);
@@ -186,12 +192,12 @@ impl Node {
         }
     }
 
-    /// Whoever had this ticket waits no more.
+    /// Drops the pending request with this ticket.
     pub fn forget(&mut self, ticket: u64) {
         self.asks.forget(ticket);
     }
 
-    /// Somebody asks this owner for a change.
+    /// Handles a change request as the owner.
     pub(super) fn submit(&mut self, now: Now, whom: Whom, request: &Request) {
         let change = Change::from_bytes(&request.change);
         let is_read = !request.everywhere && change.as_ref().is_ok_and(is_read_barrier);
@@ -240,8 +246,9 @@ impl Node {
         }
     }
 
-    /// The position of the last acknowledged change, if no other node can have acknowledged a later
-    /// one. After a hand-over the next owner does not wait for the end of this node's proof.
+    /// Returns the position of the last acknowledged change, provided that no other node can have
+    /// acknowledged a later one. After a hand-over, the next owner does not wait for this node's
+    /// proof to expire.
     fn latest_position(&mut self, now: Now) -> Option<Position> {
         self.term.filter(|term| !term.parks)?;
         let ordering = self.local_copy.ordering()?;
@@ -280,7 +287,7 @@ impl Node {
     }
 }
 
-/// Whether this is the empty change with which a node asks for the latest position.
+/// Returns whether this is the empty change with which a node requests the latest position.
 fn is_read_barrier(change: &Change) -> bool {
     let is_empty = matches!(&change.verb, Verb::SetConfig { entries } if entries.is_empty());
     is_empty && change.only_at.is_none()

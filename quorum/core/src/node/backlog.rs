@@ -1,14 +1,15 @@
-//! Detects members that answer heartbeats but receive no changes.
+//! Detects members that exchange heartbeats but receive no changes.
 //!
 //! Heartbeats and changes use different ports, and changes need larger packets, so a firewall or a
-//! small MTU can stop only the changes. Such a member keeps its lease and its groups, but it would
+//! small MTU can block only the changes. Such a member keeps its lease and its groups, but it would
 //! never learn of a new assignment. It therefore gets none.
 //!
 //! An idle cluster has no changes to miss. So when the owner loses a member that has groups, it
-//! greets the others, and a member that does not answer lags before those groups are assigned.
+//! sends a greeting to the others. A member that does not reply is marked as lagging before those
+//! groups are reassigned.
 //!
-//! A new owner extends no lease of a node that has not received its epoch. When that lease is over,
-//! the node's groups are frozen. It then counts as lost, so that they fail over.
+//! A new owner does not extend the lease of a node that has not received its epoch. When that lease
+//! expires, the node's groups are frozen. It then counts as lost, so that they fail over.
 
 use super::{Message, Node, Now, Output};
 use crate::Instant;
@@ -23,13 +24,14 @@ pub(super) type Backlogs = BTreeMap<NodeNumber, Backlog>;
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Backlog {
     life: Option<Life>,
-    /// The node has caught up once its replica is here and it is connected to the owner.
+    /// The node has caught up once its replica reaches this position and it is connected to the
+    /// owner.
     target: Position,
     since: Instant,
 }
 
 impl Node {
-    /// Updates the backlogs that a datagram from this peer says something about.
+    /// Updates the backlogs after a datagram from this peer.
     pub(super) fn track_backlog(&mut self, now: Now, from: NodeNumber) {
         let Some(peer) = self.membership.others().find(|peer| peer.node == from) else {
             return;
@@ -56,8 +58,8 @@ impl Node {
         }
     }
 
-    /// Checks that the members which may get the groups of this lost node still receive messages.
-    /// Every version answers its owner's greeting with a report.
+    /// Checks that the members which may get this lost node's groups still receive messages. Every
+    /// version replies to its owner's greeting with a report.
     pub(super) fn probe_members(&mut self, lost: NodeNumber) {
         let name = self.name_of(lost);
         let has_groups = self.views().groups.values().any(|one| one.node() == name);
@@ -96,8 +98,8 @@ impl Node {
         }
     }
 
-    /// The members that have received no changes for half a lease. That is short enough to show
-    /// before the groups of a failed node are assigned.
+    /// Returns the members that have received no changes for half a lease. That is short enough to
+    /// detect them before a failed node's groups are reassigned.
     pub fn lagging(&self, now: Instant) -> impl Iterator<Item = NodeNumber> {
         let owner = match self.membership.role(now) {
             Role::Member { owner } => Some(owner),
@@ -115,7 +117,8 @@ impl Node {
             .filter(move |node| owner.is_some_and(|owner| owner != *node) && is_member(*node))
     }
 
-    /// Tells the planner which members lag, and which of them have lost their lease for that.
+    /// Marks the lagging members for the planner, including those that have lost their lease as a
+    /// result.
     pub(super) fn mark_lagging(&self, now: Instant, seen: &mut placement::Seen) {
         for number in self.lagging(now) {
             let Some(node) = self
@@ -131,7 +134,7 @@ impl Node {
         }
     }
 
-    /// Whether this node has a connection for changes to that one.
+    /// Returns whether this node has a replication connection to `node`.
     #[must_use]
     pub fn is_connected(&self, node: NodeNumber) -> bool {
         self.links.contains(&node)

@@ -1,29 +1,33 @@
-//! A machine that was just switched on, and that no network leads to.
+//! Handles a machine that boots without any network link.
 //!
-//! It hears nobody, whoever lives. The quorum disk that it knows may be one that the cluster has left: then nobody defends it, and its
-//! log is whole. So a node that knows other nodes starts nothing before one of its networks has a link, or a person says so.
+//! Such a node cannot see whether others are alive. The cluster may have abandoned the quorum disk
+//! that it knows, leaving that disk undefended and its log intact. A node that knows of other nodes
+//! therefore starts nothing until it has a link or an operator overrides the wait.
 //!
-//! That is no matter of a service that starts again while its groups run, nor of a node that has belonged to the cluster since.
+//! This does not apply to a service that restarts while its groups are running, or to a node that
+//! has been a member since it booted.
 
 use super::{Node, Now};
 
-/// What such a machine goes by.
+/// The state that decides whether to wait for a link.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Boot {
-    /// Something ran here when the service started: the host was on before.
+    /// Whether resources were running when the service started, which means that the host has not
+    /// just booted.
     pub(super) found_running: bool,
-    /// A person has said that it need not wait for a network.
+    /// Whether an operator has allowed the node to start without a network.
     starts_alone: bool,
 }
 
 impl Node {
-    /// A person says that this node is to start although no network leads to it: every other one is off, and stays so.
+    /// Lets this node start without a network link. The operator asserts that all other nodes are
+    /// off and will stay off.
     pub fn start_alone(&mut self, now: Now) {
         self.boot.starts_alone = true;
         self.settle(now);
     }
 
-    /// Does it start nothing, since no network has led to it from its boot on?
+    /// Returns whether this node is holding back because it has had no network link since boot.
     #[must_use]
     pub fn waits_for_link(&self) -> bool {
         let Boot {

@@ -1,12 +1,14 @@
-//! The quorum disk and a copy of the database contradict each other: neither has everything of the other.
+//! Handles divergence between the quorum disk and a replica, where each has changes that the other
+//! lacks.
 //!
 //! ```text
-//!   the disk is claimed, and a copy here or at a member contradicts its log ──► given back, and looked at again later
-//!   a member hears of its owner that its copy contradicts the log            ──► it keeps the copy, and runs nothing by it
+//!   the claimed log contradicts any replica       ──► release the disk, and retry later
+//!   the owner finds a member's replica divergent  ──► the member keeps it and runs nothing by it
 //! ```
 //!
-//! Somebody has put an older copy of the quorum disk in its place, and the cluster has gone on from there. Whatever is chosen, changes
-//! are lost that people have made. So only a person chooses: the log, by [`Node::take_log`], or a copy, by a recovery.
+//! This happens when the quorum disk was replaced with an older image and the cluster continued
+//! from there. Either choice loses operators' changes, so only an operator may choose: the log,
+//! with [`Node::take_log`], or a replica, with a recovery.
 
 use super::local_copy::LocalCopy;
 use super::{Event, Node, Now, Output};
@@ -14,13 +16,13 @@ use crate::ids::{NodeNumber, Position};
 use crate::update::{Contradiction, Found, Unlike};
 
 impl Node {
-    /// What nobody but a person can decide here.
+    /// Returns the divergence that an operator must resolve, if any.
     #[must_use]
     pub const fn contradiction(&self) -> Option<Contradiction> {
         self.contradiction
     }
 
-    /// The disk is this node's, and its log contradicts a copy: nothing is written, and nobody gives orders.
+    /// Gives up the disk without writing or leading, because its log contradicts a replica.
     pub(super) fn refuse_log(&mut self, now: Now, found: Contradiction) {
         if self.contradiction.replace(found) != Some(found) {
             self.push(Output::Event(Event::Found(Found::Contradicts(found))));
@@ -32,7 +34,7 @@ impl Node {
         );
     }
 
-    /// The owner says that this node's copy contradicts the log.
+    /// Handles the owner's notice that the local replica contradicts the log.
     pub(super) fn is_contradicted(&mut self, log: Position) {
         let found = Contradiction {
             log,
@@ -44,12 +46,12 @@ impl Node {
         }
     }
 
-    /// Does the copy of that node name the same quorum disk as this one's?
+    /// Returns whether the replica on `node` names the same quorum disk as the local one.
     pub(crate) fn knows_same_disk(&self, node: NodeNumber) -> bool {
         self.membership.disk_known_by(node) == Some(self.views.views.cluster.disk_since)
     }
 
-    /// A contradiction lasts until one of the two is gone.
+    /// Clears the contradiction once either of the conflicting histories is gone.
     pub(super) fn look_at_contradiction(&mut self) {
         self.contradiction = self.contradiction.filter(|found| {
             let mut others = self.membership.others();
@@ -60,7 +62,8 @@ impl Node {
         });
     }
 
-    /// A person says that what the quorum disk has counts. This node's copy is set aside, and kept.
+    /// Resolves a divergence in favour of the quorum disk, at an operator's request. The local
+    /// replica is set aside and preserved.
     pub fn take_log(&mut self, now: Now) {
         if let LocalCopy::Follower(copy) = &mut self.local_copy
             && self

@@ -1,4 +1,4 @@
-//! What the custody of the quorum disks needs of a node, in addition to what every driver can call.
+//! The node methods that the quorum disk manager needs in addition to the driver API.
 
 use super::local_copy::LocalCopy;
 use super::{Node, Now};
@@ -8,7 +8,8 @@ use crate::times::ClusterTimes;
 use crate::views::{DiskSet, Edit};
 
 impl Node {
-    /// Has its epoch begun, and has every earlier owner surely stopped? For the checkers of the simulator.
+    /// Returns whether this owner's epoch has started and every earlier owner is certain to have
+    /// stopped. Used by the simulator's checkers.
     #[doc(hidden)]
     #[must_use]
     pub fn answers_as_owner(&self, now: Instant) -> bool {
@@ -32,17 +33,19 @@ impl Node {
         !self.outputs.is_empty()
     }
 
-    /// It owns the disks, and has not been given their log yet.
+    /// Returns whether this node owns the disks but has not received their log yet.
     pub(crate) const fn waits_for_log(&self) -> bool {
         matches!(self.local_copy, LocalCopy::Reading(_))
     }
 
-    /// Its epoch is durable, so its copy is all that is done.
+    /// Returns whether this owner's epoch is durable, so that its replica has every committed
+    /// change.
     pub(crate) fn has_begun(&self) -> bool {
         self.is_ordering()
     }
 
-    /// The log takes nothing more in this epoch. The node stays the owner, and asks for the log again.
+    /// Reopens the log after it has stopped accepting writes in this epoch. The node remains the
+    /// owner.
     pub(crate) fn begin_again(&mut self, now: Now, why: &str) {
         if let Some(term) = &mut self.term {
             term.parks = false;
@@ -51,7 +54,8 @@ impl Node {
         self.settle(now);
     }
 
-    /// Is the copy of this owner fit to be written to a disk? If not, the node reads the log again.
+    /// Returns whether this owner's replica is intact and may be written to a disk. If not, the
+    /// node reads the log again.
     pub(crate) fn has_sound_copy(&mut self, now: Now) -> bool {
         if self.copy().database().is_sound() {
             return true;
@@ -63,7 +67,8 @@ impl Node {
         false
     }
 
-    /// Orders this set in place of the one in the copy. It does nothing while another change of that is not durable yet.
+    /// Logs a change that replaces the disk set. Does nothing while an earlier change to the set is
+    /// not yet durable.
     pub(crate) fn order_disks(&mut self, now: Now, set: &DiskSet, reason: String) {
         let may_order = self.answers_as_owner(now.at);
         let done = &self.views.views.cluster.disks;

@@ -1,9 +1,10 @@
-//! A node that hears no owner: it looks for news of the cluster wherever there may be some.
+//! Lets a node without an owner catch up from the quorum disk or from its peers.
 //!
-//! A node listens to those whom its copy names. When the present owner was admitted after that copy was written, neither of
-//! the two knows the other's key, and they would never hear each other. But the log on the quorum disk names everybody, and
-//! anybody may read it; and whoever this node does know may have a later copy. Both hold nothing but what was written, so
-//! the node goes on from there, as if the owner had sent it.
+//! A node accepts messages only from the nodes in its replica. If the current owner was admitted
+//! after that replica was written, neither knows the other's key, and they could never communicate.
+//! However, the log on the quorum disk lists all nodes and any node may read it, and a known peer
+//! may have a newer replica. Both contain only logged changes, so the node applies them as if the
+//! owner had sent them.
 
 use super::local_copy::LocalCopy;
 use super::message::Message;
@@ -15,10 +16,10 @@ use crate::membership::Role;
 use crate::update::Parcel;
 use std::time::Duration;
 
-/// A node that finds nothing looks ever more seldom, but at least so often.
+/// Maximum interval between polls. The interval grows while the node finds nothing.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// When a node looks next, and how long it has waited for that.
+/// The time of the next poll, and the current interval.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Looks {
     pub(super) at: Instant,
@@ -32,8 +33,10 @@ impl Node {
             self.looks = None;
             return;
         }
-        // Whoever can be heard was heard by then, and a disk that nobody holds was taken: a copy from the log has no single records
-        // for those who watch. A node without a copy does not even know whether it may contend.
+        // By the first poll, reachable peers have been found and a free disk has been taken. That
+        // is preferable, because a replica read from the log has no individual records for
+        // watchers. A node without a replica polls sooner, since it does not even know whether it
+        // may contend.
         let is_blank = self.copy().position() == Position::START;
         let pause = self.times.discovery * if is_blank { 1 } else { 5 };
         let first = Looks {
@@ -56,7 +59,8 @@ impl Node {
         }
     }
 
-    /// This is what the log on the quorum disk says, whoever writes it at present.
+    /// Handles the database read from the quorum disk's log, regardless of which node owns the
+    /// disk.
     pub fn log_seen(&mut self, now: Now, log: Database) {
         let seeks = self.membership.role(now.at) == Role::Seeking;
         let is_ours = log.cluster() == Some(self.cluster);
@@ -66,7 +70,7 @@ impl Node {
                     self.set_aside(now, aside);
                 }
             }
-            // Its copies differ.
+            // The owner requested this read because its replicas differ.
             LocalCopy::Ordering(ordering) if is_ours => ordering.replayed(&log),
             LocalCopy::Follower(_)
             | LocalCopy::Reading(_)

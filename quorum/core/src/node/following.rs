@@ -1,4 +1,5 @@
-//! This node's copy of the database, what follows from it here, and what its owner is told.
+//! Applies replication messages, propagates the replica's changes locally, and reports to the
+//! owner.
 
 use super::asks::Whom;
 use super::message::Message;
@@ -32,7 +33,7 @@ impl Node {
         }
     }
 
-    /// The copy may have moved on: everybody here hears of it at once.
+    /// Propagates any change of the replica to the local state machines.
     pub(super) fn read_copy(&mut self, now: Now) {
         let position = self.local_copy.copy().position();
         if position == self.views.position {
@@ -65,7 +66,7 @@ impl Node {
         self.membership
             .use_sides(views.cluster.has_level(Level::TWO));
         self.membership.quorum_disk(views.cluster.disk_since);
-        // Whose copy was set aside still knows whom to listen to.
+        // A node whose replica was set aside keeps its list of peers.
         if !nodes.is_empty() {
             self.membership.nodes(now.at, &nodes);
         }
@@ -97,7 +98,7 @@ impl Node {
         self.plan_at = now.at;
     }
 
-    /// Has nothing changed since the views were read but what applications keep?
+    /// Returns whether only application keys have changed since the views were read.
     pub(super) fn is_as_before(&self) -> bool {
         let records = self.local_copy.copy().records_after(self.views.position);
         records.is_some_and(|mut records| {
@@ -105,7 +106,7 @@ impl Node {
         })
     }
 
-    /// Tells a new owner what it has to know, and asks it what is still open.
+    /// Reports this node's state to a new owner, and sends it the pending requests.
     pub(super) fn follow_owner(&mut self, now: Now) {
         let owner = match self.membership.role(now.at) {
             Role::Owner { ordering: true } => Some(self.me),
@@ -145,12 +146,12 @@ impl Node {
         }
     }
 
-    /// If this is the owner, it has to hear again where this node stands.
+    /// Schedules another state report if `node` is the owner.
     pub(super) fn report_anew(&mut self, node: NodeNumber) {
         self.reported_to = self.reported_to.filter(|(owner, _)| *owner != node);
     }
 
-    /// What runs where is passed on: to the owner, or by it to all.
+    /// Sends resource states from a member to the owner, or from the owner to all members.
     pub(super) fn pass_states(&mut self, now: Now) {
         if !self.states.changed || now.at < self.passed + self.pace() {
             return;
@@ -175,7 +176,7 @@ impl Node {
         }
     }
 
-    /// A node that is leaving, and runs nothing any more, takes no part from then on. An owner gives the disk away first.
+    /// Leaves the cluster once a leaving node has no groups left. An owner parks the disk first.
     pub(super) fn leave(&mut self, now: Now) {
         if self.left || !self.is_leaving() {
             return;
@@ -189,8 +190,9 @@ impl Node {
         }
     }
 
-    /// A node that was just admitted may not take the disk before the owner has written that all know it. So an owner that leaves
-    /// waits for that, unless somebody else is there to take the disk.
+    /// Returns whether a leaving owner may park. A newly admitted node cannot take the disk until
+    /// the owner has logged that all nodes know it, so the owner waits for that unless another node
+    /// is available.
     fn has_heir(&self) -> bool {
         let nodes = self.views.views.nodes.values();
         let mut stay =
@@ -203,8 +205,9 @@ impl Node {
             || stay.any(|node| node.admitted.is_none() && is_there(node.number))
     }
 
-    /// It was told to leave, and runs nothing any more. What an earlier life of it was told is over: whoever starts the
-    /// service again wants it to take part.
+    /// Returns whether this node was asked to leave and has no groups left. A request to an earlier
+    /// incarnation does not count, because restarting the service means that the node should
+    /// rejoin.
     pub(super) fn is_leaving(&self) -> bool {
         let views = &self.views.views;
         let mut nodes = views.nodes.values();

@@ -8,10 +8,11 @@ use crate::views::Group;
 use std::collections::BTreeSet;
 
 impl Node {
-    /// Must run before the runner gets a lease under which it may start groups.
+    /// Updates the guests that may not start. Must run before the runner gets a lease under which
+    /// it may start groups.
     pub(super) fn bar_guests(&mut self, now: Now) {
         let groups = &self.views.views.groups;
-        // The copy that a migration has brought is no second guest, and must not stay paused.
+        // A migrated copy is not a duplicate guest, and must not stay paused.
         let boots = |group: &&Group| group.migration.is_none();
         let barred: BTreeSet<String> = if self.states.has_others || self.term.is_some() {
             let is_heard = |node| {
@@ -32,7 +33,8 @@ impl Node {
         self.runner.bar_guests(now.at, barred);
     }
 
-    /// A node that an operator has started alone has a lease, and no owner to hear from.
+    /// Returns whether an owner will send the other nodes' states. A node started alone has a lease
+    /// but no owner.
     fn expects_states(&self, now: Now) -> bool {
         matches!(self.membership.role(now.at), Role::Member { .. })
     }

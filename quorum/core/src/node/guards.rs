@@ -1,17 +1,17 @@
-//! Which guards of a node's machines are on.
+//! The enabled guards of a node's state machines.
 
 use crate::tenancy::custody;
 use crate::{membership, placement, update};
 
-/// All of them, but where a test shows that one is noticed.
+/// The guards of each machine. All are enabled, except in the tests of the guards.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Guards {
-    /// Those of membership.
+    /// The membership guards.
     pub membership: membership::Guards,
-    /// Those of the one order.
+    /// The guards of ordering and replication.
     pub update: update::Guards,
-    /// Those of the planner.
+    /// The planner's guards.
     pub placement: placement::Guards,
-    /// Those of a set of quorum disks.
+    /// The guards of the quorum disk manager.
     pub disks: custody::Guards,
 }

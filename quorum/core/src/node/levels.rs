@@ -8,8 +8,8 @@ use crate::level::Level;
 use crate::membership::Datagram;
 
 impl Node {
-    /// Handles a datagram from a program of this level. Below the cluster's level, only the level
-    /// is noted.
+    /// Handles a datagram from a program of this level. If that is below the cluster's level, only
+    /// the level is recorded.
     pub fn datagram_at_level(
         &mut self,
         now: Now,
@@ -24,12 +24,13 @@ impl Node {
             self.membership.received(now.at, from, datagram);
             self.track_backlog(now, from);
         }
-        // A member is woken by its owner, and its own timer may never come.
+        // A member is woken by its owner's heartbeats, so its own timer may never fire.
         self.count_memory(now);
         self.settle(now);
     }
 
-    /// The level that a node's program reported last, or `None` if this service has never heard it.
+    /// Returns the level that `node` last reported, or `None` if this service has received nothing
+    /// from it.
     #[must_use]
     pub fn level_of(&self, node: NodeNumber) -> Option<Level> {
         if node == self.me {
@@ -38,8 +39,8 @@ impl Node {
         self.levels.get(&node).copied()
     }
 
-    /// The owner's objection to a change that raises the level: every node must be a member and
-    /// have that level. It judges by the newest database, so a node that is being admitted counts.
+    /// Returns a refusal if a change raises the level while some node is not a member or lacks that
+    /// level. It uses the newest database, so a node that is being admitted counts.
     pub(super) fn objection_to_level(&mut self, verb: &Verb) -> Option<Refusal> {
         let Verb::RaiseLevel { level } = *verb else {
             return None;

@@ -1,4 +1,4 @@
-//! This node's copy of the database, in whatever it is used for at present.
+//! The local replica, wrapped in the state machine for this node's current role.
 
 use crate::Instant;
 use crate::database::Key;
@@ -7,22 +7,22 @@ use crate::update::{
     Aside, Book, Claimed, Copy, Ended, Opened, Opening, Ordering, Output, Parcel, Received,
 };
 
-/// Where the copy is.
+/// The local replica in its current role.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum LocalCopy {
-    /// It follows an owner's records.
+    /// Applying an owner's records.
     Follower(Copy),
-    /// This node has the disk, and its log is being read.
+    /// This node holds the disk and is reading its log.
     Reading(Copy),
-    /// The log was read; members may have more than it has.
+    /// The log was read, but members may have records that it lacks.
     Claimed {
         claimed: Claimed,
-        /// Then it begins, whatever has not come.
+        /// When to start the epoch even if some members have not replied.
         until: Instant,
     },
-    /// The epoch is on its way to the log.
+    /// The epoch's first record is being written.
     Opening(Opening),
-    /// This node gives orders.
+    /// This node is ordering changes as the owner.
     Ordering(Ordering),
 }
 
@@ -44,7 +44,7 @@ impl LocalCopy {
         }
     }
 
-    /// Lets its memory go wrong, for tests.
+    /// Simulates memory corruption, for tests.
     pub(super) fn go_wrong(&mut self, key: &Key, noticed: bool) {
         match self {
             Self::Follower(copy) | Self::Reading(copy) => copy.go_wrong(key, noticed),
@@ -53,12 +53,13 @@ impl LocalCopy {
         }
     }
 
-    /// Takes the copy out, with whatever was to be done with it; an empty one stays for as long as the caller needs.
+    /// Takes the replica and its role, leaving an empty follower as a placeholder.
     pub(super) fn take(&mut self) -> Self {
         std::mem::replace(self, Self::Follower(Copy::default()))
     }
 
-    /// The term is over: what is left is the copy. One that went wrong is given back, and begun anew.
+    /// Reverts to a follower at the end of a term. A corrupt replica is returned and replaced by an
+    /// empty one.
     pub(super) fn end_term(&mut self) -> Option<Aside> {
         let (copy, aside) = match self.take() {
             Self::Follower(copy) | Self::Reading(copy) => (copy, None),
@@ -90,7 +91,7 @@ impl LocalCopy {
         }
     }
 
-    /// A parcel has come. What a copy has to say to it is for whoever follows.
+    /// Handles a replication message. Only a follower returns a non-empty result.
     pub(super) fn receive(
         &mut self,
         now: Instant,
@@ -99,7 +100,8 @@ impl LocalCopy {
     ) -> Result<Received, String> {
         match self {
             Self::Follower(copy) => copy.receive(parcel).map_err(|why| why.to_string()),
-            // Nobody else owns the disk, so only what members tell their owner means anything; it comes again.
+            // No other node owns the disk, so only members' reports matter, and those are sent
+            // again.
             Self::Reading(_) => Ok(Received::default()),
             Self::Claimed { claimed, .. } => {
                 claimed.receive(from, &parcel);
@@ -116,7 +118,7 @@ impl LocalCopy {
         }
     }
 
-    /// The connection to this node has ended.
+    /// Handles the loss of the connection to `node`.
     pub(super) fn gone(&mut self, node: NodeNumber) {
         match self {
             Self::Follower(_) | Self::Reading(_) => {}
@@ -126,7 +128,7 @@ impl LocalCopy {
         }
     }
 
-    /// The log has acknowledged everything up to here. True when the epoch begins with that.
+    /// Records that the log is durable up to `upto`. Returns `true` if that starts the epoch.
     pub(super) fn durable(
         &mut self,
         now: Instant,
@@ -145,7 +147,7 @@ impl LocalCopy {
                 ordering.durable(now, upto, book);
                 *self = Self::Ordering(ordering);
             }
-            // A handle that has ended still tells how far it came.
+            // A closed log handle may still report its progress.
             other @ (Self::Follower(_) | Self::Reading(_) | Self::Claimed { .. }) => *self = other,
         }
         false

@@ -1,10 +1,11 @@
-//! This node's memory: a bit that turned over there is no change of the cluster.
+//! Detects memory corruption in the local replica, so that a bit flip does not become cluster
+//! state.
 //!
-//! The sum of a copy says what its records gave. What stands in memory is counted again now and then, when the node is awake
-//! anyway. A copy that does not hold what its records gave is set aside, but only while there is somebody to give another: it may be the
-//! last one.
+//! A replica's checksum reflects what its records produced. It is periodically recomputed from
+//! memory, when the node is awake anyway. A replica that fails the check is set aside, but only if
+//! another node can supply a replacement, because it may be the last one.
 //!
-//! A large database is counted in steps, because the thread that counts also renews leases.
+//! A large database is checked in steps, because the same thread also renews leases.
 
 use super::local_copy::LocalCopy;
 use super::{Node, Now, Output};
@@ -14,23 +15,23 @@ use crate::membership::Role;
 use crate::update::Aside;
 use std::time::Duration;
 
-/// From the end of one count to the beginning of the next.
+/// Interval between the end of one check and the start of the next.
 const INTERVAL: Duration = Duration::from_mins(1);
 
-/// The least time between two steps, so that a burst of heartbeats causes only one.
+/// Minimum time between two steps, so that a burst of heartbeats causes only one.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// How far the count is.
+/// The progress of the memory check.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Memory {
     /// The time of the next step.
     due: Instant,
-    /// The databases that are not counted to their end yet.
+    /// The databases that have not been fully checked yet.
     left: Vec<Recount>,
 }
 
 impl Memory {
-    /// Takes one step, if it is time. True when a database has turned out to be wrong.
+    /// Performs one step if it is due. Returns `true` if a database is corrupt.
     fn finds_fault(&mut self, now: Instant, databases: &[&Database]) -> bool {
         if now < self.due {
             return false;
@@ -38,7 +39,7 @@ impl Memory {
         if self.left.is_empty() {
             self.left = databases.iter().copied().map(Recount::of).collect();
         }
-        // Small databases are over within their first step, and the next one follows at once.
+        // A small database finishes in its first step, and the next one follows immediately.
         while let Some(recount) = self.left.last_mut() {
             match recount.step() {
                 None => {
@@ -55,7 +56,7 @@ impl Memory {
 }
 
 impl Node {
-    /// Counts again what is in memory, if it is time.
+    /// Advances the memory check if a step is due.
     pub(super) fn count_memory(&mut self, now: Now) {
         let databases: &[&Database] = if let LocalCopy::Ordering(ordering) = &self.local_copy {
             &[ordering.copy().database(), ordering.newest()]
@@ -65,13 +66,13 @@ impl Node {
         if !self.memory.finds_fault(now.at, databases) {
             return;
         }
-        // The copy may be another one by now, so it is counted once more, whole, before it is given up.
+        // The replica may have been replaced since, so check it again in full before discarding it.
         let follows = matches!(self.membership.role(now.at), Role::Member { owner } if self.links.contains(&owner));
         match &mut self.local_copy {
             LocalCopy::Follower(copy) if follows => {
                 if let Some(aside) = copy.check() {
                     self.set_aside(now, aside);
-                    // The owner hears that this node has nothing.
+                    // Report the now empty replica to the owner.
                     self.reported_to = None;
                 }
             }
@@ -83,7 +84,8 @@ impl Node {
         }
     }
 
-    /// This copy is kept under another name, and begun anew: the node knows no more than what it is told from now on.
+    /// Has the discarded replica saved under another name. The node starts over with only the data
+    /// that it receives from now on.
     pub(super) fn set_aside(&mut self, now: Now, aside: Aside) {
         self.trust_anew(now);
         self.push(Output::SetAside(Box::new(aside)));
@@ -105,7 +107,7 @@ mod tests {
         Database::new().with(&(0..values).map(set).collect::<Vec<_>>())
     }
 
-    /// How many steps a whole count takes, and whether it finds a fault.
+    /// Runs a full check, and returns the number of steps and whether it found corruption.
     fn count(databases: &[&Database]) -> (usize, bool) {
         let (mut memory, mut now, mut steps) = (Memory::default(), Instant::ZERO, 1);
         loop {

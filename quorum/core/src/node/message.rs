@@ -1,4 +1,4 @@
-//! What nodes tell each other on the channel that loses nothing while it lasts.
+//! The messages that nodes exchange over their reliable connections.
 
 use super::state::NodeState;
 use crate::database::{Asked, Refusal};
@@ -9,11 +9,11 @@ use crate::wire;
 use minicbor::{Decode, Encode};
 use std::collections::BTreeMap;
 
-/// One message.
+/// A message between nodes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 #[non_exhaustive]
 pub enum Message {
-    /// Records and copies of the database.
+    /// A replication message, with records or a snapshot of the database.
     #[n(0)]
     Parcel(#[n(0)] Parcel),
     /// To the owner: what runs on the sender.
@@ -22,175 +22,178 @@ pub enum Message {
     /// From the owner: what runs on each node.
     #[n(2)]
     States(#[n(0)] BTreeMap<NodeNumber, NodeState>),
-    /// To the owner: somebody on the sender asks for a change.
+    /// To the owner: a change request from a client on the sender.
     #[n(3)]
     Ask {
-        /// By which the sender knows the answer.
+        /// Matches the reply to this request.
         #[n(0)]
         ticket: u64,
-        /// What is asked.
+        /// The change request.
         #[n(1)]
         request: Request,
     },
-    /// From the owner: the answer.
+    /// From the owner: the reply to a change request.
     #[n(4)]
     Answer {
-        /// Of the [`Message::Ask`].
+        /// The ticket of the [`Message::Ask`].
         #[n(0)]
         ticket: u64,
-        /// It.
+        /// The reply.
         #[n(1)]
         answer: Answer,
     },
-    /// From the owner: from now on nobody answers with anything older than this change.
+    /// From the owner: no node will serve data older than this change any more.
     #[n(5)]
     Everywhere {
-        /// Of the [`Message::Ask`].
+        /// The ticket of the [`Message::Ask`].
         #[n(0)]
         ticket: u64,
-        /// The change.
+        /// The change's position.
         #[n(1)]
         position: Position,
     },
-    /// From an owner that has just parked the disk: look for its mark.
+    /// From an owner that has just parked the disk: a hint to read the parked mark.
     #[n(6)]
     HandedOver,
-    /// From now on the sender can be heard: what it was told before may have stayed without an answer, and is told anew.
+    /// The sender can now reach the recipient. Earlier messages to the sender may have had no
+    /// reply, and should be sent again.
     #[n(7)]
     Greeting,
-    /// The sender wants this node to look at itself: at its disk, its clock, its programs.
+    /// Requests a self-check of the recipient's disk, clock and programs.
     #[n(8)]
     Look {
-        /// By which the sender knows the answer.
+        /// Matches the reply to this request.
         #[n(0)]
         ticket: u64,
     },
-    /// What was found. Only drivers know what it says.
+    /// The result of a self-check. Only drivers interpret it.
     #[n(9)]
     Looked {
-        /// Of the [`Message::Look`].
+        /// The ticket of the [`Message::Look`].
         #[n(0)]
         ticket: u64,
-        /// It.
+        /// The encoded result.
         #[cbor(n(1), with = "minicbor::bytes")]
         look: Vec<u8>,
     },
-    /// The sender wants to know what this node has of the resources that a change would make.
+    /// A preflight query about the resources that a change would create.
     #[n(10)]
     Have {
-        /// By which the sender knows the answer.
+        /// Matches the reply to this request.
         #[n(0)]
         ticket: u64,
-        /// Services of systemd, by name.
+        /// The names of systemd units.
         #[n(1)]
         units: Vec<String>,
-        /// The others. Only drivers know what it says; an earlier version says nothing.
+        /// The other resources. Only drivers interpret this field, and older versions leave it
+        /// empty.
         #[cbor(n(2), with = "minicbor::bytes", default)]
         prospects: Vec<u8>,
     },
-    /// What there is of them. Only drivers know what it says.
+    /// The reply to a preflight query. Only drivers interpret it.
     #[n(11)]
     Has {
-        /// Of the [`Message::Have`].
+        /// The ticket of the [`Message::Have`].
         #[n(0)]
         ticket: u64,
-        /// It.
+        /// The encoded results for the systemd units.
         #[cbor(n(1), with = "minicbor::bytes")]
         units: Vec<u8>,
-        /// The same of the others.
+        /// The encoded results for the other resources.
         #[cbor(n(2), with = "minicbor::bytes", default)]
         prospects: Vec<u8>,
     },
-    /// The sender wants to know whether this node sees a disk.
+    /// Asks whether the recipient can see a disk.
     #[n(12)]
     See {
-        /// By which the sender knows the answer.
+        /// Matches the reply to this request.
         #[n(0)]
         ticket: u64,
-        /// It.
+        /// The disk to find.
         #[n(1)]
         disk: DiskPlace,
     },
-    /// Whether it does.
+    /// Reports whether the sender can see the disk.
     #[n(13)]
     Seen {
-        /// Of the [`Message::See`].
+        /// The ticket of the [`Message::See`].
         #[n(0)]
         ticket: u64,
-        /// Why not.
+        /// Why the disk is not visible, or `None` if it is.
         #[n(1)]
         why: Option<String>,
     },
-    /// The sender has a question for this node's service. Only drivers interpret it.
+    /// A peer query for the recipient's service. Only drivers interpret it.
     #[n(30)]
     Question {
-        /// By which the sender recognises the reply.
+        /// Matches the reply to this query.
         #[n(0)]
         ticket: u64,
-        /// The question.
+        /// The encoded query.
         #[cbor(n(1), with = "minicbor::bytes")]
         question: Vec<u8>,
     },
-    /// The reply to a question.
+    /// The reply to a peer query.
     #[n(31)]
     Reply {
-        /// Of the [`Message::Question`].
+        /// The ticket of the [`Message::Question`].
         #[n(0)]
         ticket: u64,
         /// The reply.
         #[cbor(n(1), with = "minicbor::bytes")]
         reply: Vec<u8>,
     },
-    /// The sender is about to give the quorum disks up, and to begin anew on another one.
+    /// The sender is about to abandon the quorum disks and start over on another one.
     #[n(40)]
     GiveUp {
-        /// By which the sender knows the answer.
+        /// Matches the reply to this request.
         #[n(0)]
         ticket: u64,
-        /// This node is to note durably that it owns nothing from now on. Else it is only asked whether it would.
+        /// Whether the recipient must durably record that it will no longer own the disks.
+        /// Otherwise this is a dry run.
         #[n(1)]
         binds: bool,
-        /// The time of the last recovery in the sender's copy. Earlier programs send none.
+        /// The time of the last recovery in the sender's replica. Older versions send `None`.
         #[n(2)]
         recovered_ms: Option<u64>,
     },
-    /// Whether it does.
+    /// Reports whether the sender agrees to abandon the disks.
     #[n(41)]
     GivenUp {
-        /// Of the [`Message::GiveUp`].
+        /// The ticket of the [`Message::GiveUp`].
         #[n(0)]
         ticket: u64,
-        /// How far its copy of the database is.
+        /// The position of the sender's replica.
         #[n(1)]
         copy: Position,
-        /// Why it does not.
+        /// Why the sender refuses, or `None` if it agrees.
         #[n(2)]
         why: Option<String>,
     },
 }
 
-/// Somebody asks for a change.
+/// A change request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Request {
-    /// The same for each repetition.
+    /// The request id, which is the same for each retry.
     #[n(0)]
     pub id: RequestId,
-    /// Who asks.
+    /// The requester.
     #[n(1)]
     pub who: String,
-    /// Why.
+    /// The reason for the change.
     #[n(2)]
     pub reason: String,
-    /// What: [`crate::change::Change::to_bytes`].
+    /// The change, encoded by [`crate::change::Change::to_bytes`].
     #[cbor(n(3), with = "minicbor::bytes")]
     pub change: Vec<u8>,
-    /// Whoever asks also waits until the change is everywhere.
+    /// Whether the requester also waits until the change is applied on every node.
     #[n(4)]
     pub everywhere: bool,
 }
 
 impl Request {
-    /// The id, bound to who asks for what.
+    /// Returns the id with a checksum of the requester and the change.
     #[must_use]
     pub fn asked(&self) -> Asked {
         let mut content = crc32fast::Hasher::new();
@@ -204,56 +207,56 @@ impl Request {
     }
 }
 
-/// The answer to a request.
+/// The reply to a request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub enum Answer {
-    /// It was done.
+    /// The request succeeded.
     #[n(0)]
     Done {
-        /// By this record.
+        /// The position of the request's record.
         #[n(0)]
         position: Position,
-        /// Something had to change.
+        /// Whether the request changed anything.
         #[n(1)]
         changed: bool,
     },
-    /// It was refused, for good.
+    /// The request was refused permanently.
     #[n(1)]
     Refused {
-        /// The exit code of `qctl`, and why.
+        /// The exit code for `qctl`, and the reason.
         #[n(0)]
         refusal: Refusal,
     },
-    /// Its id is too old: it may have been done, and nobody can tell any more.
+    /// The id is too old to determine whether the request was applied.
     #[n(2)]
     TooOld,
-    /// Nobody knows yet: it is asked again with the same id.
+    /// The outcome is not known yet, and the request is retried with the same id.
     #[n(3)]
     Unknown {
-        /// Why.
+        /// The reason.
         #[n(0)]
         why: String,
     },
 }
 
-/// Why bytes are no message.
+/// An error from decoding a message.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotAMessage {
-    /// No message is so long.
+    /// The input exceeds the maximum message size.
     #[error("a message has at most {} bytes", Message::BYTES_MAX)]
     TooLong,
-    /// Another version of the protocol, or damage.
+    /// The input is corrupt or has another protocol version.
     #[error("it cannot be read: {0}")]
     Form(String),
 }
 
 impl Message {
-    /// The longest message: a snapshot of the database, and what stands around it.
+    /// Maximum encoded size in bytes: a database snapshot plus framing.
     pub const BYTES_MAX: usize = crate::database::Database::SNAPSHOT_BYTES_MAX + 1024;
-    /// The version of its bytes.
+    /// The version of the encoding.
     const VERSION: u8 = 1;
 
-    /// As bytes: the version, then the message.
+    /// Encodes the message, prefixed with the version.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(512);
@@ -262,10 +265,10 @@ impl Message {
         bytes
     }
 
-    /// The message in these bytes.
+    /// Decodes a message.
     ///
     /// # Errors
-    /// [`NotAMessage`].
+    /// [`NotAMessage`] if the input is too long or malformed.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, NotAMessage> {
         if bytes.len() > Self::BYTES_MAX {
             return Err(NotAMessage::TooLong);

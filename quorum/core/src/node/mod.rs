@@ -1,19 +1,20 @@
-//! One node of a cluster: the machines of this crate, wired.
+//! A cluster node, which connects this crate's state machines.
 //!
 //! ```text
 //!   datagrams, messages ─┐                              ┌─ datagrams, messages
 //!   the disk, its log ───┤  membership ─ leases ─┐      ├─ contend, claim, append, park
-//!   the monitors ────────┼► update ──── copy ────┼► Node┼─ start, stop, thaw, end, prolong
-//!   people ──────────────┘  placement ─ orders ──┘      └─ answers, events
+//!   the monitors ────────┼► update ─── replica ──┼► Node┼─ start, stop, thaw, end, prolong
+//!   clients ─────────────┘  placement ─ orders ──┘      └─ replies, events
 //! ```
 //!
-//! Whoever drives it calls one method for what has come, with the time read since, then carries out all of
-//! [`Node::poll_output`] in order, then waits until [`Node::next_deadline`].
+//! For each input, the driver reads the clock and calls one method. It then carries out everything
+//! from [`Node::poll_output`] in order, and waits until [`Node::next_deadline`].
 //!
 //! Invariants:
-//! * the copy of the database, the position that membership has applied, and what the node runs by are always of one moment;
-//! * nothing is written before the grants that go out carry its position;
-//! * what runs is decided by the copy and the lease alone, never by a message.
+//! * the replica, membership's applied position and the runner's assignments are always consistent
+//!   with each other;
+//! * a transaction is written only after outgoing grants carry its position;
+//! * only the replica and the lease decide what runs, never a message.
 
 mod asks;
 mod backlog;
@@ -65,35 +66,36 @@ use std::time::Duration;
 use trust::Trust;
 use yielding::{Reach, Yielding};
 
-/// What a node is from the start of its service on.
+/// The initial state of a node when its service starts.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Origin {
-    /// Its cluster.
+    /// The node's cluster.
     pub cluster: ClusterId,
-    /// Its number.
+    /// The node's number.
     pub me: NodeNumber,
-    /// The fingerprint of this machine's key, as the database has it.
+    /// The fingerprint of this machine's key, as stored in the database.
     pub fingerprint: String,
-    /// Random bits of this start.
+    /// The random incarnation number of this start.
     pub life: Life,
-    /// The times in force.
+    /// The timing parameters.
     pub times: ClusterTimes,
-    /// Its monitors silence processes by signals, since this host has no freezer.
+    /// Whether monitors suspend processes with signals, because this host has no freezer.
     pub by_signals: bool,
-    /// Its own copy of the database, as it was kept.
+    /// The locally stored replica.
     pub copy: Copy,
-    /// The other nodes, as it was told when it joined: until its first copy of the database tells.
+    /// The other nodes at the time of joining. Used until the node has its first replica.
     pub known: Vec<NodeNumber>,
-    /// It has belonged to the cluster before this life, and may contend for the disk although its copy is lost.
+    /// Whether an earlier incarnation was a member, so that the node may contend even if its
+    /// replica is lost.
     pub belongs: bool,
 }
 
-/// The time, as the driver has read it after something has come.
+/// The current time, read by the driver after an input arrived.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Now {
-    /// By the clock that goes on while the host sleeps.
+    /// The monotonic time, which also advances while the host is suspended.
     pub at: Instant,
-    /// By the clock on the wall: for people and for hours of the day.
+    /// The wall-clock time, for display and for time-of-day rules.
     pub clock: Clock,
 }
 
@@ -106,16 +108,16 @@ pub struct Node {
     life: Life,
     times: ClusterTimes,
     by_signals: bool,
-    /// What this machine has for groups.
+    /// This machine's capacity for groups.
     size: Size,
-    /// How this node stands in each network.
+    /// This node's interface state in each network.
     networks: BTreeMap<String, Interface>,
-    /// None until somebody has looked.
+    /// This node's network connectivity, or `None` before the first check.
     reach: Option<Reach>,
     yielding: Yielding,
     boot: Boot,
     order_checked_at: start_order::CheckedAt,
-    /// The quorum disk and a copy contradict each other, and a person has to choose.
+    /// A divergence between the quorum disk and a replica, which an operator must resolve.
     contradiction: Option<Contradiction>,
     started: Instant,
     membership: Membership,
@@ -132,25 +134,28 @@ pub struct Node {
     backlogs: backlog::Backlogs,
     /// The members that have sent no message since this node probed them.
     unanswered: BTreeSet<NodeNumber>,
-    /// This owner has been told where this node's copy stands, over the connection that lasts and in this epoch of its.
+    /// The owner and epoch to which the replica's position was reported over the current
+    /// connection.
     reported_to: Option<(NodeNumber, Epoch)>,
-    /// What the node knows of its term as the owner.
+    /// The current term, if this node is the owner.
     term: Option<Term>,
-    /// The log has ended under this node: it is claimed again with the next proof that the disk is still its own.
+    /// Whether the log handle failed, so that the log is claimed again after the next proof of
+    /// ownership.
     claims_again: bool,
-    /// It has left the cluster in this life.
+    /// Whether this incarnation has left the cluster.
     left: bool,
-    /// It has been a member, or the owner, in this life.
+    /// Whether this incarnation has been a member or the owner.
     belonged: bool,
-    /// It hears no owner, and looks for news then.
+    /// When to poll for updates next while no owner is reachable.
     looks: Option<Looks>,
-    /// May it start what earlier epochs have named for it?
+    /// Whether this node may start groups that earlier epochs assigned to it.
     trust: Trust,
-    /// These nodes may run what only records name that the disk has lost; and since when they have a copy of this owner's epoch.
+    /// The nodes that may be running groups assigned by records that the disk has lost, each with
+    /// the time at which its replica reached this owner's epoch.
     unsettled: BTreeMap<NodeNumber, Option<Instant>>,
-    /// The planner looks again then.
+    /// When the planner runs next.
     plan_at: Instant,
-    /// When it has looked last, and when this node has passed on last what runs where.
+    /// When the planner last ran. `published_at` is when resource states were last sent.
     planned: Instant,
     passed: Instant,
     planner: crate::placement::Guards,
@@ -158,9 +163,9 @@ pub struct Node {
     outputs: VecDeque<Output>,
 }
 
-/// From so many groups on.
+/// Number of groups from which work on all groups is rate-limited.
 const MANY_GROUPS: u32 = 64;
-/// Ten times as long as it takes to look at one.
+/// The rate limit's delay per group: ten times the time needed to process one.
 const PACE_OF_GROUP: Duration = Duration::from_micros(20);
 
 /// The database's views, read once for each position.
@@ -180,21 +185,22 @@ impl std::hash::Hash for ViewsAt {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct Term {
     orders_from: Instant,
-    /// The cluster has just started, and not every node has come yet.
+    /// Whether the cluster has just started and some nodes have not joined yet.
     cold: bool,
     since: Instant,
-    /// It gives the disk away when the log has taken the mark.
+    /// Whether this owner parks the disk as soon as the mark is written.
     parks: bool,
-    /// The owner before has given the disk away.
+    /// Whether the previous owner parked the disk.
     after_mark: bool,
-    /// The log's number of its claim.
+    /// The number of this term's claim on the log.
     claim: u64,
-    /// On a set of disks: the highest epoch that was claimed there.
+    /// With a set of disks, the highest epoch claimed on them.
     above: Option<Epoch>,
 }
 
 impl Node {
-    /// A node whose service has just started. Its monitors are asked first: [`Self::found`].
+    /// Creates a node whose service has just started. The driver must first query the monitors: see
+    /// [`Self::found`].
     #[must_use]
     pub fn new(origin: Origin, now: Now) -> Self {
         let Origin {
@@ -259,14 +265,14 @@ impl Node {
         node
     }
 
-    /// The same on a machine that has this much for groups. It is reported with the node's first state.
+    /// Sets this machine's capacity for groups, which is reported with the node's first state.
     #[must_use]
     pub const fn with_size(mut self, size: Size) -> Self {
         self.size = size;
         self
     }
 
-    /// The same with other guards: for the tests that each is noticed.
+    /// Replaces the guards, to test that a disabled guard is detected.
     #[doc(hidden)]
     #[must_use]
     pub fn with_guards(mut self, guards: Guards) -> Self {
@@ -278,13 +284,14 @@ impl Node {
         self
     }
 
-    /// Lets its memory go wrong, for tests.
+    /// Simulates memory corruption, for tests.
     #[doc(hidden)]
     pub fn go_wrong(&mut self, key: &crate::database::Key, noticed: bool) {
         self.local_copy.go_wrong(key, noticed);
     }
 
-    /// Without a copy of the database a node looks for the others. A new one leaves the quorum disk alone.
+    /// Sets the peers that a node without a replica searches for. A new node does not touch the
+    /// quorum disk.
     fn know_only(&mut self, now: Now, known: &[NodeNumber], belongs: bool) {
         let own = if belongs {
             NodeStanding::Full
@@ -303,7 +310,7 @@ impl Node {
         self.datagram_at_level(now, from, datagram, Level::NEWEST);
     }
 
-    /// Another node's message has come.
+    /// Handles a message from another node.
     pub fn message(&mut self, now: Now, from: NodeNumber, message: Message) {
         self.unanswered.remove(&from);
         match message {
@@ -323,7 +330,7 @@ impl Node {
             Message::Everywhere { ticket, position } => self.everywhere(ticket, position),
             Message::HandedOver => self.push(Output::Disk(DiskOrder::LookForMark)),
             Message::Greeting => self.report_anew(from),
-            // Between drivers.
+            // These messages are handled by the driver.
             Message::GiveUp { .. }
             | Message::GivenUp { .. }
             | Message::Look { .. }
@@ -338,7 +345,7 @@ impl Node {
         self.settle(now);
     }
 
-    /// The channel to this node carries messages, or does so no more.
+    /// Records that the connection to `node` is up or down.
     pub fn link(&mut self, now: Now, node: NodeNumber, up: bool) {
         if up {
             self.links.insert(node);
@@ -352,33 +359,36 @@ impl Node {
         self.settle(now);
     }
 
-    /// The monitor that this node's groups run under has the kernel's freezer, or silences processes by signals.
+    /// Sets whether this node's monitor uses the kernel's freezer or suspends processes with
+    /// signals.
     pub fn freezer(&mut self, now: Now, has_freezer: bool) {
         self.by_signals = !has_freezer;
         self.settle(now);
     }
 
-    /// One of several monitors has answered: this is what it has run since before this service started.
+    /// Handles the reply from one of several monitors, which lists the resources it was running
+    /// before this service started.
     pub fn found_some(&mut self, now: Now, found: Vec<Found>) {
         self.boot.found_running |= !found.is_empty();
         self.runner.found_some(now.at, found);
         self.settle(now);
     }
 
-    /// The last monitor has answered: this is what it has run since before this service started.
+    /// Handles the reply from the last monitor, which lists the resources it was running before
+    /// this service started.
     pub fn found(&mut self, now: Now, found: Vec<Found>) {
         self.boot.found_running |= !found.is_empty();
         self.runner.found(now.at, found);
         self.settle(now);
     }
 
-    /// This node cannot run these groups, each for its reason: something is missing here.
+    /// Sets the groups that cannot run here because something is missing, each with the reason.
     pub fn unfit(&mut self, now: Now, groups: BTreeMap<String, String>) {
         self.runner.unfit(now.at, groups);
         self.settle(now);
     }
 
-    /// This is how the node stands in each network.
+    /// Sets this node's interface state in each network.
     pub fn networks(&mut self, now: Now, networks: BTreeMap<String, Interface>) {
         if self.networks != networks {
             self.networks = networks;
@@ -386,19 +396,20 @@ impl Node {
         }
     }
 
-    /// The others say that this machine is no node any more: what stands still here gets no lease again, and ends.
+    /// Terminates all groups after other nodes report that this machine was removed. Its frozen
+    /// groups will never get another lease.
     pub fn end_groups(&mut self, now: Now) {
         self.runner.end_all();
         self.settle(now);
     }
 
-    /// A monitor said something.
+    /// Handles an update from a monitor.
     pub fn news(&mut self, now: Now, news: News) {
         self.runner.news(now.at, news);
         self.settle(now);
     }
 
-    /// Time has passed.
+    /// Runs the timers.
     pub fn tick(&mut self, now: Now) {
         self.membership.tick(now.at);
         self.runner.tick(now.at);
@@ -409,12 +420,12 @@ impl Node {
         self.settle(now);
     }
 
-    /// What is to be done next; `None` when all is.
+    /// Returns the next output, or `None` if there is none.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// When [`Self::tick`] is due, if nothing else comes before.
+    /// Returns when [`Self::tick`] is due, unless another input arrives first.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
         let orders_from = self.term.map_or(Instant::ZERO, |term| term.orders_from);
@@ -432,57 +443,57 @@ impl Node {
         deadlines.into_iter().flatten().min()
     }
 
-    // What people ask about.
+    // Queries.
 
-    /// This node's copy of the database, and its last records.
+    /// Returns the local replica with its most recent records.
     #[must_use]
     pub fn copy(&self) -> &Copy {
         self.local_copy.copy()
     }
 
-    /// The typed views of that copy.
+    /// Returns the typed views of the local replica.
     #[must_use]
     pub const fn views(&self) -> &Views {
         &self.views.views
     }
 
-    /// What this node is at present.
+    /// Returns this node's current role.
     #[must_use]
     pub fn role(&self, now: Instant) -> Role {
         self.membership.role(now)
     }
 
-    /// Has it been a member, or the owner, since its service started?
+    /// Returns whether this node has been a member or the owner since its service started.
     #[must_use]
     pub const fn has_belonged(&self) -> bool {
         self.belonged
     }
 
-    /// Has it left the cluster? Then it takes no part until its service starts again.
+    /// Returns whether this node has left the cluster. It stays out until its service restarts.
     #[must_use]
     pub const fn has_left(&self) -> bool {
         self.left
     }
 
-    /// Until when it may do what.
+    /// Returns this node's lease.
     #[must_use]
     pub const fn lease(&self) -> Lease {
         self.lease
     }
 
-    /// The other nodes, as they are heard here.
+    /// Iterates over the other nodes, as seen from this one.
     pub fn others(&self) -> impl Iterator<Item = membership::Seen> {
         self.membership.others()
     }
 
-    /// What each node has last reported to run.
+    /// Returns the last reported state of each node.
     #[must_use]
     pub const fn states(&self) -> &BTreeMap<NodeNumber, NodeState> {
         &self.states.all
     }
 
-    /// What looks at every group comes no more often than this, so that a thousand of them that start together hold up no lease. With a
-    /// few groups it comes at once.
+    /// Returns the minimum interval between passes over all groups, so that a thousand groups
+    /// starting together do not delay leases. It is zero for a few groups.
     fn pace(&self) -> Duration {
         let groups = u32::try_from(self.views.views.groups.len()).unwrap_or(u32::MAX);
         if groups < MANY_GROUPS {
@@ -491,13 +502,13 @@ impl Node {
         PACE_OF_GROUP * groups
     }
 
-    // Between the machines.
+    // Wiring between the machines.
 
     fn push(&mut self, output: Output) {
         self.outputs.push_back(output);
     }
 
-    /// Lets every machine hear what the others have come to, until nothing is left to be heard.
+    /// Passes outputs between the machines until none produces any more.
     fn settle(&mut self, now: Now) {
         self.look_at_lease(now);
         self.membership
@@ -521,7 +532,7 @@ impl Node {
             self.warm_up();
             self.plan(now);
             self.leave(now);
-            // What was just asked or ordered is written now, and not when the next heartbeat comes.
+            // Write new requests and orders now, instead of at the next heartbeat.
             self.drain_local_copy(now);
             if self.outputs.len() == before && self.views.position == position {
                 return self.check_own_side(now);
@@ -543,7 +554,7 @@ impl Node {
                 membership::Output::Contend { .. } => self.push(Output::Disk(DiskOrder::Contend)),
                 membership::Output::Withdraw => self.push(Output::Disk(DiskOrder::Withdraw)),
                 membership::Output::Park if self.may_park() => self.park(),
-                // It orders nothing, not even for so long.
+                // An expelled node must not lead even until it may park.
                 membership::Output::Park => {
                     self.give_up(now, "this node is none of the cluster any more");
                 }
@@ -556,7 +567,7 @@ impl Node {
                 }
                 membership::Output::Known { node } => self.known(now, node),
                 membership::Output::Event(event) => {
-                    // Who is lost has an end, and the planner wakes when that is over.
+                    // Let the planner schedule itself for the expiry of a lost node's lease.
                     self.plan_at = self.plan_at.min(now.at);
                     if let membership::MembershipEvent::Lost { node } = event {
                         self.probe_members(node);
@@ -567,7 +578,7 @@ impl Node {
         }
     }
 
-    /// The name of a node, by this copy.
+    /// Returns a node's name according to the local replica.
     #[must_use]
     pub fn name_of(&self, node: NodeNumber) -> Option<&str> {
         let mut nodes = self.views.views.nodes.values();

@@ -1,4 +1,4 @@
-//! What the database says that this node runs.
+//! Derives this node's assignments from the database.
 
 use crate::database::{Effect, Key};
 use crate::ids::Position;
@@ -6,7 +6,7 @@ use crate::membership::NodeStanding;
 use crate::resource::{Assigned, Checks, Named, Restart, Spec};
 use crate::views::{Group, Node, OnFailure, Resource, Views};
 
-/// What the database says of a node's rights at the disk.
+/// Returns a node's membership status, which determines its rights to the disk.
 pub(super) fn standing(node: &Node) -> NodeStanding {
     match node.admitted {
         _ if node.evicted => NodeStanding::Expelled,
@@ -15,13 +15,13 @@ pub(super) fn standing(node: &Node) -> NodeStanding {
     }
 }
 
-/// From now on the new node is one like any other.
+/// Returns the effects that make a newly admitted node a regular one.
 pub(super) fn is_known(node: &str) -> Vec<Effect> {
     let key = Key::of(&["nodes", node, "admitted"]);
     key.map(Effect::Delete).into_iter().collect()
 }
 
-/// The groups that name this node.
+/// Returns the groups assigned to this node.
 pub(super) fn named(views: &Views, own: Option<&Node>, applied: Position) -> Named {
     let mut named = Named {
         applied,
@@ -42,7 +42,7 @@ pub(super) fn named(views: &Views, own: Option<&Node>, applied: Position) -> Nam
     named
 }
 
-/// What this node has of a group, if that names it.
+/// Returns the group's assignment if it is assigned to this node.
 pub(super) fn assigned(group: &Group, own: &Node) -> Option<Assigned> {
     let assignment = group.assignment.as_ref();
     let assignment = assignment.filter(|one| one.node == own.name)?;

@@ -1,4 +1,4 @@
-//! What a node asks of the world around it.
+//! The actions that a node requests from its driver.
 
 use super::message::{Answer, Message};
 use crate::Instant;
@@ -7,124 +7,127 @@ use crate::membership::{Datagram, MembershipEvent};
 use crate::resource::Order;
 use crate::update::{Aside, Bytes, Found, Record};
 
-/// What is to be done, in the order in which it comes.
+/// An action for the driver. Actions must be carried out in order.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum Output {
-    /// Send it, once, now or never.
+    /// Send a datagram immediately, without queueing or retrying.
     Datagram(NodeNumber, Datagram),
-    /// Send it on the channel that loses nothing while it lasts.
+    /// Send a message over the reliable connections to these nodes.
     Message(Vec<NodeNumber>, Message),
-    /// To the arbiter.
+    /// A command for the arbiter.
     Disk(DiskOrder),
-    /// To the log.
+    /// A command for the log.
     Log(LogOrder),
-    /// To the monitors.
+    /// A command for the monitors.
     Monitor(Order),
-    /// To whoever asked.
+    /// A reply for a local client.
     Answer {
-        /// The ticket that came with the question.
+        /// The request's ticket.
         ticket: u64,
-        /// The answer.
+        /// The reply.
         answer: Answer,
     },
-    /// From now on nobody answers with anything older than this change.
+    /// Notifies a client that no node will serve data older than its change any more.
     Everywhere {
-        /// The ticket that came with the question.
+        /// The request's ticket.
         ticket: u64,
-        /// The change.
+        /// The change's position.
         position: Position,
     },
-    /// This node's copy was another history: keep its file under another name.
+    /// Keep the local replica's file under another name, because it belongs to a different history.
     SetAside(Box<Aside>),
-    /// For people.
+    /// An event for operators.
     Event(Event),
 }
 
-/// What the arbiter is told.
+/// A command for the arbiter.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum DiskOrder {
-    /// Register, and take nothing before [`Self::Contend`]: a key that is still there then tells since when nobody owns the disk. A
-    /// driver that cannot do so leaves it.
+    /// Register, but do not take the disk before [`Self::Contend`]. A key that survives until then
+    /// shows how long the disk has had no owner. A driver that does not support this may ignore it.
     StandInLine,
-    /// Contend until told otherwise.
+    /// Contend until further notice.
     Contend,
-    /// Contend no more, or give the disk back.
+    /// Stop contending, or release the disk.
     Withdraw,
-    /// The mark of a hand-over has been sent: stop, and stay the holder.
+    /// Stop but remain the holder, because the parked mark has been sent.
     Park,
     /// Prove ownership at once.
     Prove,
-    /// Another node has parked the disk: look for its mark.
+    /// Read the parked mark, because another node has parked the disk.
     LookForMark,
 }
 
-/// What the log is told.
+/// A command for the log.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum LogOrder {
-    /// Read it, and begin an epoch of the log on it.
+    /// Read the log and start a new log epoch.
     Claim,
-    /// Append this behind the one before.
+    /// Append this record after the previous one.
     Append(Record),
-    /// Store this in place of all records up to there.
+    /// Store a checkpoint that replaces all records up to `upto`.
     Checkpoint {
-        /// The last record that it has.
+        /// The last record that the checkpoint covers.
         upto: Position,
         /// The database.
         database: Bytes,
     },
-    /// Send the mark of a hand-over.
+    /// Write the parked mark.
     Park,
-    /// The term is over.
+    /// Close the log, because the term is over.
     Close,
-    /// Read it, whoever writes it at present, and tell what it says. It may be this node, whose next records wait for nothing. When
-    /// it cannot be read, nothing is told, and the node asks again.
+    /// Read the log and report its contents, regardless of which node is writing it. If that is
+    /// this node, its appends do not wait for the read. A failed read is not reported, and the node
+    /// asks again.
     Look,
 }
 
-/// What people are told.
+/// An event for operators.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum Event {
-    /// Who belongs to the cluster.
+    /// A membership event.
     Membership(MembershipEvent),
-    /// What the database has been through.
+    /// A finding about the database's history or integrity.
     Found(Found),
-    /// This node gives orders from now on; its callers are answered from then on.
+    /// This node has started to order changes as the owner.
     Orders {
-        /// Its epoch began there.
+        /// The position at which its epoch started.
         position: Position,
-        /// From when.
+        /// When it starts to reply to requests.
         from: Instant,
     },
     /// This node's term as the owner is over.
     TermEnded {
-        /// Why.
+        /// The reason.
         why: String,
     },
-    /// No network leads to this node: it gives the quorum disk to one that clients reach.
+    /// This node is cut off from the network, and yields the quorum disk to one that clients can
+    /// reach.
     GivesWay,
     /// This owner has at most half of the nodes, and gives the quorum disk to a side with more.
     GivesWayToMajority {
         /// The challenger on that side.
         to: NodeNumber,
     },
-    /// This owner's side may run nothing, so it gives the quorum disk to a side that may.
+    /// This owner's side cannot run any group, so it gives the quorum disk to a side that can.
     GivesWayToWork {
         /// The challenger on that side.
         to: NodeNumber,
     },
-    /// No other node took the disk when this one gave way. It keeps the disk for ten minutes.
+    /// No other node took the disk when this node yielded it, so this node keeps it for ten
+    /// minutes.
     GaveWayInVain,
-    /// Another node knows of a later change of the quorum disk: this one gives the disk back that it owned.
+    /// This node releases its disk, because another node knows of a later quorum disk change.
     DiskIsOld,
-    /// A member sent what cannot be read.
+    /// A member sent an unreadable message.
     Unreadable {
-        /// Who.
+        /// The sender.
         from: NodeNumber,
-        /// What is wrong with it.
+        /// The decoding error.
         why: String,
     },
 }

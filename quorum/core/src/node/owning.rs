@@ -1,8 +1,11 @@
-//! This node as the owner: from the disk that it holds to the end of its term.
+//! This node's term as the owner, from taking the disk to losing it.
 //!
 //! ```text
-//!   held ──claim──► the log is read ──► its epoch begins ──durable──► it gives orders ──► silent, lost, parked, or doubted
+//!   held ──claim──► log is read ──► epoch starts ──durable──► orders changes ──► term ends
 //! ```
+//!
+//! The term ends when the disk is unresponsive, lost or parked, or when the owner's state is in
+//! doubt.
 
 use super::local_copy::LocalCopy;
 use super::message::Message;
@@ -13,14 +16,15 @@ use crate::ids::{Epoch, NodeNumber, Position};
 use crate::membership::{self, DiskNews};
 use crate::update::{self, Book, Claimed, Copy};
 
-/// No node has this number. It stands for one whose admission the disk has lost: nobody knows it, and its last lease may run.
+/// A placeholder for a node whose admission record the disk has lost. No node knows it, but its
+/// last lease may still be valid. No real node has this number.
 const UNKNOWN: NodeNumber = NodeNumber(0);
 
-/// That of the cluster's creation, in which nobody gives orders.
+/// The epoch of the cluster's creation, which has no active owner.
 const FIRST_EPOCH: Epoch = Epoch(1);
 
 impl Node {
-    /// The arbiter has news of the disk.
+    /// Handles an update from the arbiter.
     pub fn disk(&mut self, now: Now, news: DiskNews) {
         match news {
             DiskNews::Held { after_mark, .. } => self.hold(now, after_mark),
@@ -62,14 +66,15 @@ impl Node {
         self.push(Output::Log(LogOrder::Claim));
     }
 
-    /// What is left of the term's work is this node's copy. One that went wrong in memory is set aside.
+    /// Discards the term's state except for the local replica. A replica that is corrupt in memory
+    /// is set aside.
     fn clear_local_copy(&mut self, now: Now) {
         if let Some(aside) = self.local_copy.end_term() {
             self.set_aside(now, aside);
         }
     }
 
-    /// The same, and what the log gives counts from then on.
+    /// Discards the term's state and waits for the log, which is then authoritative.
     fn wait_for_log(&mut self, now: Now) {
         self.clear_local_copy(now);
         let LocalCopy::Follower(copy) = self.local_copy.take() else {
@@ -78,13 +83,14 @@ impl Node {
         self.local_copy = LocalCopy::Reading(copy);
     }
 
-    /// The log was read: this is everything in it. It has been claimed so often, with this time.
+    /// Handles the contents of the claimed log. `claim` counts the claims on it, including this
+    /// one.
     pub fn log_opened(&mut self, now: Now, log: Database, claim: u64) {
         self.adopt(now, log, claim, None, true);
     }
 
-    /// Goes on from this log. Unless it `is_final`, a later owner may go on from another one, so the copy takes nothing of it before
-    /// this node's epoch is durable.
+    /// Continues from this log. Unless `is_final` is set, a later owner may continue from a
+    /// different log, so the replica is not updated until this node's epoch is durable.
     pub(crate) fn adopt(
         &mut self,
         now: Now,
@@ -95,7 +101,7 @@ impl Node {
     ) {
         let copy = match self.local_copy.take() {
             LocalCopy::Reading(copy) => copy,
-            // The term in which it was asked for is over.
+            // The term that requested the log is over.
             local_copy @ (LocalCopy::Follower(_)
             | LocalCopy::Claimed { .. }
             | LocalCopy::Opening(_)
@@ -125,7 +131,8 @@ impl Node {
         self.settle(now);
     }
 
-    /// The log was read: what members have beside it has come, or does not come.
+    /// Starts the epoch once the log was read and members have sent any records that it lacks, or
+    /// have timed out.
     pub(super) fn begin_epoch(&mut self, now: Now) {
         let LocalCopy::Claimed { claimed, until } = &self.local_copy else {
             return;
@@ -140,13 +147,13 @@ impl Node {
         if let Some(found) = claimed.contradiction(knows) {
             return self.refuse_log(now, found);
         }
-        // The mark stands behind everything that the owner before has written. What its log had lost when its own epoch began
-        // is over, when that was a lease ago.
+        // The parked mark follows all of the previous owner's writes. Records lost before that
+        // owner's epoch no longer matter if the epoch started at least a lease ago.
         let after_mark = self.term.is_some_and(|term| term.after_mark);
         let knows_all = after_mark && now.at >= self.earlier_is_over(self.membership.epoch_since());
         let claim = self.term.map_or(0, |term| term.claim);
         let others: Vec<NodeNumber> = self.membership.others().map(|other| other.node).collect();
-        // `cluster create` makes a log, and whoever claims that first is the first to give anybody anything.
+        // `cluster create` only writes the log, so no lease exists before its first claim.
         let is_first = claim == 1 && newest.epoch == FIRST_EPOCH && others.is_empty();
         let knows_all = knows_all || is_first;
         if is_first {
@@ -159,7 +166,7 @@ impl Node {
             unreachable!("it was just looked at")
         };
         let seen = self.membership.highest_epoch().max(newest.epoch);
-        // The disk may have lost an epoch, and its claim it has not.
+        // The disk may have lost an epoch's records, but not its claim.
         let above = self.term.and_then(|term| term.above);
         let before_next = |epoch: Epoch| match above {
             Some(above) => epoch.max(above),
@@ -172,18 +179,18 @@ impl Node {
             Vec::new()
         };
         let orders_from = self.term.map_or(now.at, |term| term.orders_from);
-        // Two epochs of one number are told apart by the life of their owner's service.
+        // The owner's incarnation distinguishes two epochs with the same number.
         let mark = self.life.0 ^ now.clock.wall_ms;
         let opening = claimed.begin(now.clock.wall_ms, seen, mark, effects, orders_from);
         self.local_copy = LocalCopy::Opening(opening);
     }
 
-    /// The log has everything up to this transaction.
+    /// Records that the log is durable up to `upto`.
     pub fn durable(&mut self, now: Now, upto: Position) {
         let book = self.acts_book();
         let known = self.local_copy.copy().database().standing();
         if self.local_copy.durable(now.at, upto, &book) {
-            // This node may have known of groups that went elsewhere, and the log does not.
+            // The old replica may have recorded group moves that the log lacks.
             if !self.local_copy.copy().database().includes(known) {
                 self.trust_anew(now);
             }
@@ -193,7 +200,8 @@ impl Node {
             let from = self.term.map_or(now.at, |term| term.orders_from);
             self.push(Output::Event(Event::Orders { position, from }));
             self.plan_at = now.at;
-            // The log may have ended before it took the mark of a node that was evicted: the next epoch begins with that.
+            // The log handle may have failed before an evicted owner wrote its parked mark, so
+            // retry in this epoch.
             if self.membership.is_expelled() && self.may_park() {
                 self.park();
             }
@@ -201,7 +209,7 @@ impl Node {
         self.settle(now);
     }
 
-    /// The log had no room for this transaction: nothing of it or behind it is there.
+    /// Handles a full log. Neither the transaction at `first` nor any later one was written.
     pub fn log_full(&mut self, now: Now, first: Position) {
         match &mut self.local_copy {
             LocalCopy::Opening(opening) => opening.full(first),
@@ -211,7 +219,7 @@ impl Node {
         self.settle(now);
     }
 
-    /// The log wants a checkpoint.
+    /// Handles the log's request for a checkpoint.
     pub fn wants_checkpoint(&mut self, now: Now) {
         if let Some(ordering) = self.local_copy.ordering() {
             ordering.checkpoint();
@@ -219,7 +227,7 @@ impl Node {
         self.settle(now);
     }
 
-    /// The log has this checkpoint.
+    /// Records that the checkpoint at `upto` was stored.
     pub fn checkpointed(&mut self, now: Now, upto: Position) {
         match &mut self.local_copy {
             LocalCopy::Opening(opening) => opening.checkpointed(upto),
@@ -229,8 +237,9 @@ impl Node {
         self.settle(now);
     }
 
-    /// The log takes nothing more from this handle. The disk may still be this node's: the log is read again, once that
-    /// is proved. Without a proof it would end again at once, and so on.
+    /// Handles a log handle that accepts no more writes. This node may still own the disk, and
+    /// reopens the log after the next proof of that. Without a proof, reopening would fail in a
+    /// tight loop.
     pub fn log_ended(&mut self, now: Now, why: &str) {
         if self.term.is_some() {
             self.wait_for_log(now);
@@ -238,14 +247,14 @@ impl Node {
             self.push(Output::Event(Event::TermEnded { why: why.into() }));
             self.claims_again = true;
             if let Some(term) = &mut self.term {
-                term.parks = false; // what ended may have been the mark
+                term.parks = false; // The failed write may have been the mark.
             }
             self.cancel_giving_way();
         }
         self.settle(now);
     }
 
-    /// The log has the mark of a hand-over, or may have it.
+    /// Continues a hand-over after the parked mark was, or may have been, written.
     pub fn mark_sent(&mut self, now: Now) {
         self.push(Output::Disk(DiskOrder::Park));
         let to = self.links.iter().copied().collect();
@@ -292,7 +301,8 @@ impl Node {
         }
     }
 
-    /// What the log gives is right, whatever this node has in memory: it is closed, and read anew under the next epoch.
+    /// Closes the log and reads it again for the next epoch. The log takes precedence over the
+    /// state in memory.
     pub(super) fn read_log_anew(&mut self, now: Now, why: &str) {
         self.wait_for_log(now);
         self.asks.term_ended();
@@ -300,8 +310,8 @@ impl Node {
         self.push(Output::Log(LogOrder::Claim));
     }
 
-    /// May this owner send the mark? Whoever reads it does not wait for an owner before this one: so the log takes none before a
-    /// clean round that was sent when the settle time was over.
+    /// Returns whether this owner may write the parked mark. A node that reads the mark does not
+    /// wait for earlier owners, so it requires a clean round sent after the settle time.
     pub(super) fn may_park(&self) -> bool {
         let settle = self.times.arbitration.settle;
         let (Some(term), Some(proved_at)) = (self.term, self.membership.proved_at()) else {
@@ -310,7 +320,7 @@ impl Node {
         term.after_mark || proved_at >= term.since + settle
     }
 
-    /// Hands the disk over, as soon as that may be: the mark goes into the log, behind everything else.
+    /// Starts a hand-over if it is allowed yet. The parked mark is written after all other records.
     pub(super) fn park(&mut self) {
         let may_park = self.may_park();
         if let Some(term) = &mut self.term
@@ -332,7 +342,8 @@ impl Node {
         }
     }
 
-    /// The cluster has another quorum disk. What runs here runs by what was true before that.
+    /// Terminates all groups and releases a superseded quorum disk. The groups' assignments predate
+    /// the move to the new disk.
     pub(super) fn give_back_old_disk(&mut self, now: Now) {
         self.runner.end_all();
         self.push(Output::Event(Event::DiskIsOld));
@@ -344,7 +355,8 @@ impl Node {
         self.push(Output::Disk(DiskOrder::Withdraw));
     }
 
-    /// Until when each other node may still answer by an older copy. Whoever may run what the disk has lost may answer by it, too.
+    /// Returns until when each other node may serve reads from an older replica. This includes the
+    /// nodes that may be acting on records that the disk has lost.
     pub(super) fn acts_book(&self) -> Book {
         let Some(book) = self.membership.book() else {
             return Book::new();

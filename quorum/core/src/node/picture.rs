@@ -1,7 +1,8 @@
-//! A node as it is at one moment, for whoever only looks.
+//! Read-only snapshots of a node.
 //!
-//! The thread that drives a node decides when leases end and who owns the disk, so nobody may hold it up with a question. A picture is
-//! made at once, however many groups there are; what it says is put into words elsewhere.
+//! The thread that drives a node decides lease expiry and disk ownership, so queries must not delay
+//! it. Taking a snapshot is cheap regardless of the number of groups, and its contents are
+//! formatted on another thread.
 
 use super::asks::Asks;
 use super::local_copy::LocalCopy;
@@ -12,7 +13,7 @@ use crate::update::Copy;
 use std::collections::VecDeque;
 use std::ops::Deref;
 
-/// What a [`Node`] knows, without what it does.
+/// A read-only snapshot of a [`Node`].
 #[derive(Clone, Debug)]
 pub struct Picture(Node);
 
@@ -25,7 +26,7 @@ impl Deref for Picture {
 }
 
 impl Node {
-    /// This node as it is now.
+    /// Takes a snapshot of this node.
     #[must_use]
     pub fn picture(&self) -> Picture {
         let nothing = Runner::new(Instant::ZERO, self.times.frozen_at_most);

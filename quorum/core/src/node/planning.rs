@@ -1,4 +1,4 @@
-//! What an owner orders by itself: where groups go, and who is a node like any other.
+//! The owner's automatic changes: placing groups and completing the admission of nodes.
 
 use super::local_copy::LocalCopy;
 use super::{Node, Now, named, state};
@@ -10,10 +10,10 @@ use crate::placement::{self, Seen, Standing, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The planner looks at least so often, for what becomes due by itself.
+/// Longest interval between two planner runs, for time-based actions.
 const PLAN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The position of what is ordered next.
+/// Returns the position of the next transaction.
 fn after(newest: &Database) -> Position {
     let last = newest.position();
     Position {
@@ -23,7 +23,7 @@ fn after(newest: &Database) -> Position {
 }
 
 impl Node {
-    /// The owner's planner: what runs where.
+    /// Runs the planner if this node is the owner and a run is due.
     pub(super) fn plan(&mut self, now: Now) {
         let may_order = self.term.is_some_and(|term| now.at >= term.orders_from);
         if !may_order || now.at < self.plan_at || !self.is_ordering() {
@@ -52,7 +52,8 @@ impl Node {
             ordering.order(now.clock.wall_ms, order.who, order.reason, order.effects);
         }
         let newest = ordering.newest();
-        // The mark would overtake an order that the log does not have yet, and nobody would know the heir.
+        // The parked mark must not overtake the hand-over order, or no node would know the
+        // successor.
         let is_logged = self.views.views.cluster.hand_over == newest.views().cluster.hand_over;
         let heir = placement::disk_goes_to_with(guards, newest, &seen, after(newest));
         if is_logged && heir.is_some() {
@@ -60,10 +61,12 @@ impl Node {
         }
     }
 
-    /// When it is worth another look whether any node may still run what only records name that the disk has lost. None when no
-    /// node does: each has had a copy of this epoch for long enough to end what that does not name, or its lease is over.
+    /// Returns when to check again whether any node may be running groups assigned by lost records.
+    /// Returns `None` once every node has either had this epoch long enough to stop such groups or
+    /// lost its lease.
     ///
-    /// Before that nothing is placed: a group may be on no other node by the log, and on that one in truth.
+    /// No group is placed before then, because a group that is unassigned in the log may in fact be
+    /// running.
     pub(super) fn settles_at(&mut self, now: Instant) -> Option<Instant> {
         if self.unsettled.is_empty() {
             return None;
@@ -75,7 +78,7 @@ impl Node {
             others.map(|other| (other.node, other)).collect();
         let (states, times) = (&self.states, &self.times);
         let silenced_after = |other: &membership::Seen| states.silenced_after(other, times);
-        // Whom nobody knows is taken for as slow as the slowest of the others.
+        // Assume that an unknown node is as slow as the slowest known one.
         let slowest = others.values().map(silenced_after).max();
         let slowest = slowest.unwrap_or_else(|| times.stop(self.by_signals));
         let mut next: Option<Instant> = None;
@@ -84,7 +87,7 @@ impl Node {
             let stops = other.map_or(slowest, silenced_after);
             let mut settles = book.runs_end(*node) + stops;
             if let Some(other) = other.filter(|one| one.member && one.applied.epoch == epoch) {
-                // A service that has just started may still ask its monitors what they run.
+                // A service that has just started may still be querying its monitors.
                 let state = states.all.get(node);
                 let tells = state.is_some_and(|state| Some(state.life) == other.life);
                 let asks = if tells {
@@ -98,11 +101,12 @@ impl Node {
             next = next.into_iter().chain(waits.then_some(settles)).min();
             waits
         });
-        // Copies and states come at any time.
+        // Replica positions and states can arrive at any time, so check again soon.
         next.map(|next| next.min(now + times.stop(false)))
     }
 
-    /// When the next of the nodes that are no members can surely run nothing any more: its groups may go elsewhere then.
+    /// Returns the next time at which a non-member is certain to have stopped its groups, so that
+    /// they can fail over.
     pub(super) fn next_end(&self, now: Instant) -> Option<Instant> {
         let book = self.membership.book()?;
         let lost = self.membership.others().filter(|other| !other.member);
@@ -113,7 +117,7 @@ impl Node {
             .min()
     }
 
-    /// All others know the new node: it is one like any other from now on.
+    /// Makes a new node a regular one, now that all others know it.
     pub(super) fn known(&mut self, now: Now, node: NodeNumber) {
         let name = self.name_of(node).map(str::to_owned);
         let ordering = name.zip(self.local_copy.ordering());
@@ -127,7 +131,7 @@ impl Node {
         }
     }
 
-    /// When every node has come, none is waited for any more.
+    /// Ends the cold start once every node has joined.
     pub(super) fn warm_up(&mut self) {
         if let Some(term) = &mut self.term
             && term.cold
@@ -137,19 +141,20 @@ impl Node {
         }
     }
 
-    /// What a planner would be told here and now: by an owner's book, or by what this node hears.
+    /// Returns the planner's current input, from the lease table on the owner and from heartbeats
+    /// elsewhere.
     #[must_use]
     pub fn seen(&self, now: Instant) -> Seen {
         self.seen_of(now, None)
     }
 
-    /// The same without any group, which takes no time in proportion to their number.
+    /// Like `seen`, but without groups, so that the cost does not depend on their number.
     #[must_use]
     pub fn seen_nodes(&self, now: Instant) -> Seen {
         self.seen_of(now, Some(&BTreeSet::new()))
     }
 
-    /// How this group stands. It looks at no group that does not matter for that.
+    /// Returns a group's state, examining only the groups that affect it.
     #[must_use]
     pub fn state_of(&self, now: Now, group: &str) -> Option<State> {
         let database = self.copy().database();
@@ -158,7 +163,7 @@ impl Node {
         placement::state_of(database, &seen, now.clock, group)
     }
 
-    /// The same, with the nodes that would take it.
+    /// Returns a group's state and the nodes that could take it.
     #[must_use]
     pub fn standing_of(&self, now: Now, group: &str) -> Option<Standing> {
         let database = self.copy().database();
@@ -167,7 +172,7 @@ impl Node {
         placement::standing(database, &seen, now.clock, group)
     }
 
-    /// A group on this node that the planner is about to send away, if there is one.
+    /// Returns a group on `node` that the planner is about to move away, if any.
     #[must_use]
     pub fn first_to_leave(&self, now: Now, node: &str) -> Option<&str> {
         let database = self.copy().database();
@@ -181,7 +186,7 @@ impl Node {
         leaves.map(|group| group.name.as_str())
     }
 
-    /// The same as [`Self::seen`], of these groups alone.
+    /// Like [`Self::seen`], optionally restricted to `groups`.
     pub(super) fn seen_of(&self, now: Instant, groups: Option<&BTreeSet<String>>) -> Seen {
         let cold = self.term.is_some_and(|term| {
             term.cold && now.saturating_since(term.since) < self.times.cold_start

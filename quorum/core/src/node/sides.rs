@@ -1,4 +1,4 @@
-//! The two sides of a migration, as groups that a node runs and reports.
+//! The two endpoints of a migration, modelled as groups that a node runs and reports.
 
 use super::named::spec;
 use crate::SharedMap;
@@ -23,7 +23,8 @@ const CHECKS: Checks = Checks {
     thorough: Duration::from_hours(1),
 };
 
-/// The names of a group's sides, each with what this node runs of it. A group that is gone has none.
+/// Returns the names of a group's migration endpoints, each with this node's assignment for it. A
+/// deleted group has no assignments.
 pub(super) fn of(views: &Views, name: &str, own: &Node) -> [(String, Option<Assigned>); 2] {
     let group = views.groups.get(name);
     let stage = group.and_then(|group| Some((group, group.migration.as_ref()?)));
@@ -41,7 +42,8 @@ fn side(views: &Views, group: &Group, steps: &[Step]) -> Option<Assigned> {
     let (open, guest) = (group.migration.as_ref()?, group.live_guest()?);
     let mut parameters = guest.given();
     let mut put = |name: &str, value| parameters.insert(name.to_owned(), value);
-    // The parameters of the target must stay as they are at the switch: a change would restart its step, and end the copy.
+    // The target's parameters must not change at the switch, because that would restart its step
+    // and destroy the copy.
     if steps != [Step::Receive] {
         put(migration::ADDRESS, address(views, guest, &open.to));
         put(migration::TARGET, open.to.clone());
@@ -73,8 +75,8 @@ fn side(views: &Views, group: &Group, steps: &[Step]) -> Option<Assigned> {
     })
 }
 
-/// The address to which the guest is copied. It is empty if the target has none in the chosen
-/// network.
+/// Returns the address to which the guest is copied, or an empty string if the target has none in
+/// the chosen network.
 fn address(views: &Views, guest: &Resource, to: &str) -> String {
     let mut all = views.nodes.get(to).into_iter().flat_map(Node::ips);
     let Some(network) = guest.parameters.get(NETWORK) else {
@@ -87,13 +89,13 @@ fn address(views: &Views, guest: &Resource, to: &str) -> String {
     found.map(|ip| ip.to_string()).unwrap_or_default()
 }
 
-/// What a migration changes in the group itself, on the node that is named for it.
+/// Adjusts the group's own assignment for a migration.
 pub(super) fn adjust(group: &Group, assigned: &mut Assigned) {
     let stage = group.migration.as_ref().map(|open| open.stage);
     if stage.is_some_and(|stage| stage == Stage::Quiet || stage.has_begun()) {
         assigned.resources.retain(|_, spec| spec.kind == GUEST);
     }
-    // A guest that is missing now may have left, so nothing is started.
+    // A missing guest may have migrated, so nothing is started.
     assigned.held |= stage.is_some_and(Stage::has_begun);
     if let Some(since) = group.continues {
         let guests = assigned.resources.values_mut();
@@ -104,7 +106,8 @@ pub(super) fn adjust(group: &Group, assigned: &mut Assigned) {
     }
 }
 
-/// The verdicts in the report of a side of this group. `all` are the reports that came with it.
+/// Extracts the verdicts from the report of a migration endpoint. `all` has the reports that
+/// arrived with it.
 pub(super) fn verdicts<'a>(
     group: &str,
     side: &'a Report,

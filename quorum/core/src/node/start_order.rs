@@ -1,8 +1,8 @@
-//! Keeps `after` when a node boots with assignments.
+//! Enforces the `after` order when a node boots with assignments.
 //!
 //! The planner checks the order when it assigns a group, but assignments outlive a power cut. So a
 //! node holds back the groups that it has when it gets its first lease, and releases each once the
-//! planner's rule would let it start. A group that is running already is not affected.
+//! planner's rule would let it start. A group that is already running is not affected.
 
 use super::{Node, Now};
 use crate::Instant;
@@ -13,7 +13,8 @@ use std::collections::BTreeSet;
 pub(super) type CheckedAt = Option<Instant>;
 
 impl Node {
-    /// Must run before the runner gets a lease under which it may start groups.
+    /// Updates the groups that are held back. Must run before the runner gets a lease under which
+    /// it may start groups.
     pub(super) fn check_start_order(&mut self, now: Now) {
         let views = &self.views.views;
         let groups: BTreeSet<String> = match self.order_checked_at {

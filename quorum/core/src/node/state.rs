@@ -1,4 +1,4 @@
-//! What nodes report of themselves. None of it is ever logged; a new owner gathers it anew.
+//! The runtime state that nodes report. It is never logged, so each new owner collects it again.
 
 use crate::guest::Notice;
 use crate::ids::{Life, NodeNumber, Position};
@@ -12,53 +12,56 @@ use minicbor::{Decode, Encode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// What runs on a node.
+/// A node's runtime state.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct NodeState {
-    /// The start of its service.
+    /// The node's incarnation.
     #[n(0)]
     pub life: Life,
-    /// Counted up in each life: a later state replaces an earlier one, however they come.
+    /// A sequence number within the incarnation. A later state replaces an earlier one, regardless
+    /// of arrival order.
     #[n(1)]
     pub number: u64,
-    /// The groups that have anything to do with the node.
+    /// The reports for all groups that concern this node.
     #[n(2)]
     pub groups: SharedMap<String, Report>,
-    /// Its monitors have a freezer. Without one they need longer to silence what they run.
+    /// Whether the node's monitors have a freezer. Without one they take longer to suspend
+    /// processes.
     #[cbor(n(3), default)]
     pub has_freezer: bool,
-    /// How it stands in each network, by that network's name.
+    /// The node's interface state, by network name.
     #[cbor(n(4), default)]
     pub networks: BTreeMap<String, Interface>,
-    /// What it has for groups. A version that knows no guests does not report it.
+    /// The node's capacity for groups. Versions without guest support do not report it.
     #[cbor(n(8), default)]
     pub size: Option<Size>,
 }
 
-/// How a node stands in one network.
+/// A node's state in one network.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Encode, Decode)]
 pub struct Interface {
-    /// Its name on that node; none when the node has no address there.
+    /// The interface name, or `None` if the node has no address in the network.
     #[n(0)]
     pub name: Option<String>,
     /// The node's address.
     #[n(1)]
     pub address: Option<String>,
-    /// Why nobody is reached by it, such as a missing link.
+    /// Why the interface is unusable, such as a missing link.
     #[n(2)]
     pub fault: Option<String>,
-    /// The members that the node does not hear there, though they have an address for that.
+    /// The members that have an address in this network but are unreachable over it.
     #[n(3)]
     pub silent: BTreeSet<NodeNumber>,
 }
 
-/// What this node knows of all.
+/// The last known states of all nodes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct States {
     pub(super) all: BTreeMap<NodeNumber, NodeState>,
-    /// The groups that are online on each node, under which assignment, and since when without a break.
+    /// The groups that are online on each node, with their assignment and the start of their
+    /// uptime.
     online: BTreeMap<NodeNumber, SharedMap<String, (Position, Instant)>>,
-    /// Something has changed since it was last passed on.
+    /// Whether a state has changed since the states were last sent.
     pub(super) changed: bool,
     /// An owner has passed on the states of the other nodes.
     pub(super) has_others: bool,
@@ -67,7 +70,7 @@ pub(super) struct States {
 }
 
 impl States {
-    /// Takes a state, unless a later one is known.
+    /// Stores a state, unless a later one is known.
     pub(super) fn take(&mut self, now: Instant, node: NodeNumber, state: NodeState) {
         let is_old = |known: &NodeState| known.life == state.life && known.number >= state.number;
         if self.all.get(&node).is_some_and(is_old) {
@@ -99,15 +102,15 @@ impl States {
         self.changed = true;
     }
 
-    /// So long the group has been online on that node without a break, as far as this one has heard.
+    /// Returns how long the group has been continuously online on `node`, according to its reports.
     fn online_for(&self, now: Instant, node: NodeNumber, group: &str) -> Duration {
         let groups = self.online.get(&node);
         let online = groups.and_then(|groups| groups.get(group));
         online.map_or(Duration::ZERO, |(_, since)| now.saturating_since(*since))
     }
 
-    /// So long after the end of a lease nothing runs under it any more on this node. As long as the present start of its service
-    /// has not told, the slowest way is expected.
+    /// Returns how long the peer needs to stop its groups after its lease expires. The slowest
+    /// method is assumed until its current incarnation has reported.
     pub(super) fn silenced_after(
         &self,
         other: &membership::Seen,
@@ -120,7 +123,7 @@ impl States {
     }
 }
 
-/// What a node knows of itself, when it plans.
+/// The planner's input about this node.
 pub(super) struct Myself {
     pub(super) me: NodeNumber,
     pub(super) since: Instant,
@@ -129,7 +132,7 @@ pub(super) struct Myself {
     pub(super) cold: bool,
 }
 
-/// What it knows of the others.
+/// The sources of the planner's input about other nodes.
 #[derive(Clone, Copy)]
 pub(super) struct Heard<'a> {
     pub(super) views: &'a Views,
@@ -137,7 +140,7 @@ pub(super) struct Heard<'a> {
     pub(super) states: &'a States,
 }
 
-/// What an owner's planner is told of all groups, or of these alone.
+/// Builds the planner's input for all groups, or for those in `only`.
 pub(super) fn seen<'a>(
     now: Instant,
     myself: &Myself,
@@ -183,7 +186,8 @@ pub(super) fn seen<'a>(
         let Some(name) = names.get(&other.node) else {
             continue;
         };
-        // A silent disk stops no node. Whoever is heard while nobody owns it is there, whether its lease runs or is over.
+        // An unresponsive disk stops no node. While there is no owner, every reachable node counts
+        // as a member, with or without a lease.
         let member = other.member || nobody_owns && other.waits || !has_owner && other.is_there;
         let end = membership.book().map(|book| book.runs_end(other.node));
         let silenced_after = states.silenced_after(&other, &times);
@@ -200,7 +204,7 @@ pub(super) fn seen<'a>(
         let Some(name) = names.get(number) else {
             continue;
         };
-        // What another life of the node has reported says nothing of this one.
+        // Ignore reports from other incarnations of the node.
         let node = seen.nodes.get_mut(*name);
         let Some(node) = node.filter(|node| node.life == Some(state.life)) else {
             continue;
@@ -227,7 +231,7 @@ pub(super) fn seen<'a>(
             take_report(group, name, report, online_for);
         }
     }
-    // Such a guest outlives the service of its node, so the last report counts until the node is
+    // A foreign guest outlives its node's service, so the last report counts until the node is
     // known to be lost. Only the owner knows that.
     for (number, group) in &states.foreign {
         let (key, name) = (Notice::Foreign.key(group), names.get(number));
@@ -250,7 +254,7 @@ fn take_report(group: &mut GroupSeen, node: &str, report: &Report, online_for: D
         }
         GroupStage::Stopped => {
             group.stopped = group.stopped.max(Some(report.assignment));
-            // It has stopped, and something of it is still there.
+            // The group has stopped, but left something behind.
             if report.why.is_some() {
                 group.unable.insert(node.to_owned(), why());
             }

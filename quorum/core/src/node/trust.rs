@@ -1,25 +1,27 @@
-//! When this node may start what an earlier epoch has named for it.
+//! Decides when this node may start groups that an earlier epoch assigned to it.
 //!
-//! A disk that loses its power may lose what it has acknowledged. Then the log names a node for a group that it has given away
-//! since, and nobody remembers that but the node which runs the group. Nobody gives away the groups of a node whose lease has
-//! gone on all the time, unless it has stopped them itself: its own copy says so, and gives the log back what it has lost.
+//! A disk may lose acknowledged writes in a power loss. The log then shows an outdated assignment
+//! for a group that has since moved, and only the node that runs the group remembers the move. A
+//! node whose lease never lapsed is safe: its groups move only after it has stopped them itself, in
+//! which case its replica has the records and restores them to the log.
 //!
-//! A node that has just started, or whose copy was set aside, or whose lease was over for a moment, does not know better. It goes
-//! on with what runs here. When it meets a new epoch, it starts or thaws nothing by the word of an earlier one before every
-//! lease of that time is over. That every other node has a copy of the new one would not be enough: the disk may have lost the
-//! admission of a node, which nobody knows any more.
+//! A node that has just started, had its replica set aside or briefly lost its lease has no such
+//! knowledge. It keeps its running groups. When it sees a new epoch, it starts or thaws nothing
+//! under an earlier epoch's assignment until all leases from that time have expired. It is not
+//! enough that all other nodes have the new epoch, because the disk may have lost the admission of
+//! a node that is now unknown.
 
 use super::{Node, Now, named};
 use crate::Instant;
 use crate::ids::Position;
 
-/// What is known of that.
+/// Whether assignments from earlier epochs can be trusted.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Trust {
-    /// Every lease from before this node's epoch is over then.
+    /// When all leases from before the current epoch have expired.
     over_at: Instant,
     is_whole: bool,
-    /// This node was without a lease since it last knew everything that its owner had written.
+    /// Whether this node's lease has lapsed since it last had all of its owner's records.
     was_away: bool,
 }
 
@@ -34,17 +36,19 @@ impl Trust {
 }
 
 impl Node {
-    /// This node knows no more than what it is told from now on.
+    /// Stops trusting earlier assignments until all earlier leases have expired.
     pub(super) fn trust_anew(&mut self, now: Now) {
         self.trust = Trust::from(self.earlier_is_over(now.at));
     }
 
-    /// When everything is surely over that was granted before an epoch which began then, or earlier.
+    /// Returns when all leases are certain to have expired that were granted before an epoch which
+    /// started no later than `began`.
     pub(super) fn earlier_is_over(&self, began: Instant) -> Instant {
         began + self.times.elsewhere(self.times.lease) + self.times.stop(true)
     }
 
-    /// Something has come, and nothing has followed from it yet: does this node still have its lease?
+    /// Checks whether the lease has lapsed. Runs after each input, before its effects are
+    /// propagated.
     pub(super) fn look_at_lease(&mut self, now: Now) {
         if !self.lease.runs(now.at) {
             self.trust.was_away = true;
@@ -53,19 +57,20 @@ impl Node {
         }
     }
 
-    /// The copy has come to another epoch. The disk may have lost the end of the one before.
+    /// Handles the replica's entry into a new epoch. The disk may have lost the end of the previous
+    /// one.
     pub(super) fn meets_epoch(&mut self, now: Now) {
         if self.trust.was_away || !self.trust.is_whole {
             self.trust_anew(now);
         }
     }
 
-    /// Looks whether earlier epochs may be believed by now.
+    /// Starts trusting earlier epochs' assignments once that is safe.
     pub(super) fn look_at_trust(&mut self, now: Now) {
         if self.trust.is_whole {
             return;
         }
-        // An owner has a book of every lease.
+        // An owner's lease table covers every lease.
         let is_settled = self.is_ordering() && self.settles_at(now.at).is_none();
         if is_settled || now.at >= self.trust.over_at {
             self.trust.is_whole = true;
@@ -76,12 +81,12 @@ impl Node {
         }
     }
 
-    /// When that will be; none when it is so.
+    /// Returns when earlier assignments become trusted, or `None` if they already are.
     pub(super) fn trust_ends(&self) -> Option<Instant> {
         (!self.trust.is_whole).then_some(self.trust.over_at)
     }
 
-    /// Assignments from before this only go on.
+    /// Returns the position before which assignments may keep running but not start.
     pub(super) fn starts_from(&self, present: Position) -> Position {
         if self.trust.is_whole {
             return Position::START;

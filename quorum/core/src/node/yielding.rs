@@ -1,19 +1,19 @@
-//! When a live owner gives the quorum disk to a challenger.
+//! Decides when a live owner yields the quorum disk to a challenger.
 //!
-//! Every node reaches the disk, so an owner on the wrong side of a partition could defend it for
-//! ever, while the nodes that clients reach run nothing. The disk is all that the two sides share,
-//! so a challenger describes its side by the [marks](KeyMarks) in its key.
+//! Every node reaches the disk, so an owner on the wrong side of a partition could defend it
+//! forever, while the nodes that clients reach run nothing. The disk is all that the two sides
+//! share, so a challenger describes its side with the [marks](KeyMarks) in its key.
 //!
-//! | the owner gives way if it | and the challenger |
+//! | the owner yields if it | and the challenger |
 //! |---|---|
-//! | has no link, and hears nobody | has had a link for five seconds |
-//! | has a side that may run nothing | has a link, and a side that may run something |
-//! | has at most half of the nodes | has more than half, and they may run something |
+//! | has no link and no reachable peer | has had a link for five seconds |
+//! | is on a side that can run no group | has a link, and a side that can run a group |
+//! | has at most half of the nodes | has more than half, and they can run a group |
 //!
-//! The disk never passes back and forth. Each row moves it to a better side in one order (a link,
-//! then work, then a majority), and no side claims a later advantage without the earlier ones.
-//! Behind one dead switch no key claims a majority. An owner that gave way in vain ignores the last
-//! two rows for ten minutes.
+//! The disk never passes back and forth. Each row moves it to a better side in one fixed order (a
+//! link, then work, then a majority), and no side claims a later advantage without the earlier
+//! ones. If a single switch fails, no key claims a majority. An owner whose disk no node took after
+//! it yielded ignores the last two rows for ten minutes.
 
 use super::{Event, Node, Now, Output};
 use crate::Instant;
@@ -24,23 +24,23 @@ use crate::views::Group;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// A network has worked for so long before it counts: a switch may start again.
+/// How long a network must work before it counts, since a switch may be restarting.
 const STEADY: Duration = Duration::from_secs(5);
 
 /// How long an owner ignores better sides after none of them took the disk that it had parked.
 const IGNORES_MARKS: Duration = Duration::from_mins(10);
 
-/// Whether a network leads to this node.
+/// Whether this node has a working network, and since when.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Reach {
     works: bool,
     since: Instant,
 }
 
-/// What a node remembers about its side, and about giving way.
+/// The state of this node's partition and of its attempts to yield.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Yielding {
-    /// While the node contends: whether its side may run anything, and when that was checked.
+    /// While contending, whether this node's side can run any group, and when that was checked.
     side_can_work: Option<(bool, Instant)>,
     /// The epoch in which the node last parked for a better side.
     gave_way_in: Option<Epoch>,
@@ -48,7 +48,7 @@ pub(super) struct Yielding {
 }
 
 impl Node {
-    /// A network leads to this node, or none does.
+    /// Sets whether this node has a working network.
     pub fn reached(&mut self, now: Now, works: bool) {
         if self.reach.is_none_or(|reach| reach.works != works) {
             let since = now.at;
@@ -56,7 +56,8 @@ impl Node {
         }
     }
 
-    /// Has a network led here without a break for some seconds? This node's keys on the quorum disk say so.
+    /// Returns whether this node has had a working network continuously for a few seconds. Its
+    /// reservation keys carry the result.
     #[must_use]
     pub fn is_reached(&self, now: Instant) -> bool {
         let is_steady = |reach: Reach| reach.works && now >= reach.since + STEADY;
@@ -75,18 +76,20 @@ impl Node {
         marks.with_side(can_work, can_work && self.membership.has_majority())
     }
 
-    /// Is it known that no network leads here?
+    /// Returns whether this node is known to have no working network.
     pub(super) fn is_cut_off(&self) -> bool {
         self.reach.is_some_and(|reach| !reach.works)
     }
 
-    /// Does this node hear nobody because no network leads here? Then it knows nothing of the others.
+    /// Returns whether all peers are unreachable because this node has no network, in which case
+    /// their state is unknown.
     #[must_use]
     pub fn hears_nobody_by_itself(&self) -> bool {
         self.is_cut_off() && !self.membership.others().any(|other| other.heard)
     }
 
-    /// As the owner this node has met another one's key, which says whether a network leads there.
+    /// Handles a challenger's key found by this owner. The key indicates whether the challenger has
+    /// a working network.
     pub fn challenged(&mut self, now: Now, by_one_that_is_reached: bool) {
         if by_one_that_is_reached && self.may_give_way() && self.hears_nobody_by_itself() {
             self.push(Output::Event(Event::GivesWay));
@@ -96,10 +99,10 @@ impl Node {
         self.settle(now);
     }
 
-    /// The owner has removed this challenger's key. Gives way if the key's side is the better one.
+    /// Yields the disk if the challenger whose key the owner has removed is on the better side.
     pub(crate) fn compare_sides(&mut self, now: Now, key: KeyParts) {
         let heeds_marks = now.at >= self.yielding.ignores_marks_until;
-        // An owner that is still reading the log may judge by an old database.
+        // An owner that is still reading the log may have an outdated database.
         let decides = self.may_give_way() && self.is_ordering();
         if !self.membership.uses_sides() || !heeds_marks || !decides {
             return;
@@ -125,13 +128,15 @@ impl Node {
         self.term.is_some_and(|term| !term.parks) && self.may_park()
     }
 
-    /// The log has ended before it took the mark. The next challenge decides anew.
+    /// Cancels yielding because the log handle failed before the mark was written. The next
+    /// challenge decides again.
     pub(super) const fn cancel_giving_way(&mut self) {
         self.yielding.gave_way_in = None;
         self.membership.has_not_given_way();
     }
 
-    /// This node has taken the disk, and found a log that ends in this epoch.
+    /// Detects from the log's last epoch that no other node took the disk after this node yielded
+    /// it.
     pub(super) fn note_last_epoch(&mut self, now: Now, last: Epoch) {
         if self.yielding.gave_way_in.take() == Some(last) {
             self.yielding.ignores_marks_until = now.at + IGNORES_MARKS;
@@ -139,7 +144,8 @@ impl Node {
         }
     }
 
-    /// Keeps a contender's marks current. With many groups that is too slow for every packet.
+    /// Refreshes a contender's marks periodically. With many groups that is too slow to do for
+    /// every packet.
     pub(super) fn check_own_side(&mut self, now: Now) {
         let is_due = |(_, at): (bool, Instant)| now.at >= at + self.times.heartbeat / 4;
         if !self.membership.uses_sides() || !self.membership.contends() {

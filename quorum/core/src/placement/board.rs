@@ -1,4 +1,5 @@
-//! What one round of planning goes by: the views, what was seen, and where this round has already sent groups.
+//! The state of one planning round: the views, the observed state, and the round's placements so
+//! far.
 
 use super::{Clock, Guard, Guards, Order, Seen};
 use crate::database::{Database, Effect, Key, Value};
@@ -7,9 +8,9 @@ use crate::views::{Assignment, Edit, Group, Load, Named, Views};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A group's automatic moves count for so long.
+/// The period over which a group's automatic moves are counted.
 pub(super) const MOVES_PERIOD: Duration = Duration::from_hours(6);
-/// A node on which a group has failed is avoided for so long, and then tried again.
+/// How long a node is avoided after a group has failed on it.
 pub(super) const FAILURE_PERIOD: Duration = Duration::from_hours(1);
 
 pub(super) struct Board<'a> {
@@ -20,13 +21,13 @@ pub(super) struct Board<'a> {
     pub(super) guards: Guards,
     /// The position of the next order.
     pub(super) next: Position,
-    /// The groups that this round has sent somewhere, or nowhere.
+    /// The groups placed or unassigned in this round.
     moved: BTreeMap<&'a str, Option<String>>,
-    /// How many groups each node has more than before.
+    /// The change in each node's number of groups during this round.
     more: BTreeMap<String, isize>,
-    /// What each node has to carry more than before. Room that becomes free counts from the next round on.
+    /// The load added to each node in this round. Freed capacity counts only from the next round.
     loads: BTreeMap<String, Load>,
-    /// The groups for which this round has opened a migration, each with its target.
+    /// The groups for which this round has started a migration, each with its target.
     opened: BTreeMap<&'a str, String>,
 }
 
@@ -52,7 +53,7 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// One round: the orders that are due now.
+    /// Runs one round and returns the orders that are due.
     pub(super) fn round(mut self) -> Vec<Order> {
         let views = self.views;
         let mut orders = Vec::new();
@@ -73,7 +74,7 @@ impl<'a> Board<'a> {
         orders
     }
 
-    /// A hold of the whole cluster ends by itself.
+    /// Returns the order that ends an expired cluster-wide hold.
     fn order_for_hold(&self) -> Option<Order> {
         let is_over = self.views.cluster.hold_is_over(self.clock.wall_ms);
         if !is_over || !self.stands(Guard::HoldEnds) {
@@ -91,7 +92,7 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// This round gives an order for this group: the next ones go by it.
+    /// Records an order for `group`, so that later decisions in this round account for it.
     pub(super) fn note(&mut self, group: &'a Group, order: &Order) {
         let opens = order.sets("migration_to");
         if let Some(to) = order.names_node().or(opens)
@@ -121,7 +122,7 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// The node that has this group, orders of this round included.
+    /// Returns the group's node, including this round's orders.
     fn node_of(&self, group: &str) -> Option<&str> {
         match self.moved.get(group) {
             Some(node) => node.as_deref(),
@@ -129,7 +130,7 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// The node that has this group or is about to get it, orders of this round included.
+    /// Returns the node that has the group or is about to get it, including this round's orders.
     pub(super) fn heads_for<'g>(&'g self, group: &'g Group) -> Option<&'g str> {
         let name = group.name.as_str();
         if self.moved.contains_key(name) {
@@ -142,7 +143,7 @@ impl<'a> Board<'a> {
             .or(group.node())
     }
 
-    /// What groups take on this node, orders of this round included.
+    /// Returns the load on `node`, including this round's orders.
     pub(super) fn load(&self, node: &str) -> Load {
         let before = self.views.index.load(node);
         let more = self.loads.get(node).copied().unwrap_or_default();
@@ -152,14 +153,15 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// How many groups this node has, besides that one.
+    /// Returns the number of groups on `node`, excluding `group`.
     pub(super) fn others_on(&self, node: &str, group: &str) -> usize {
         let more = self.more.get(node).copied().unwrap_or_default();
         let count = self.views.index.count(node).saturating_add_signed(more);
         count - usize::from(self.node_of(group) == Some(node))
     }
 
-    /// Does a group run there that keeps away from this one, or the other way round?
+    /// Returns whether `node` has a group that must stay apart from `group`, by either group's
+    /// setting.
     pub(super) fn is_beside(&self, group: &str, node: &str) -> bool {
         let own = self.views.groups.get(group).into_iter();
         let own = own.flat_map(|group| group.apart.iter().map(String::as_str));
@@ -172,14 +174,15 @@ impl<'a> Board<'a> {
         self.guards.stands(guard)
     }
 
-    /// Was this moment so short a time ago? By a clock that was set back it may still be to come: that counts the same way,
-    /// so that no clock that was once wrong by years is remembered for years.
+    /// Returns whether `at_ms` is within `period` of now. Future times, left by a clock that was
+    /// set back, are treated alike, so that a timestamp that is wrong by years does not count for
+    /// years.
     pub(super) fn is_recent(&self, at_ms: u64, period: Duration) -> bool {
         let age = self.clock.wall_ms.abs_diff(at_ms);
         u128::from(age) < period.as_millis()
     }
 
-    /// These moments without the old ones, and with the present one: a list that is ready to be stored.
+    /// Drops old timestamps, appends the current one, and formats the list for storage.
     pub(super) fn and_now(&self, moments: &[u64], period: Duration) -> Vec<String> {
         let recent = moments.iter().filter(|at| self.is_recent(**at, period));
         let all: Vec<String> = recent
@@ -189,7 +192,7 @@ impl<'a> Board<'a> {
         all[all.len().saturating_sub(MOMENTS_MAX)..].to_vec()
     }
 
-    /// Do people want it to run now?
+    /// Returns whether the group's desired state is running.
     pub(super) fn should_run(&self, group: &Group) -> bool {
         if group.deleting {
             return false;
@@ -198,23 +201,25 @@ impl<'a> Board<'a> {
         wanted || !self.stands(Guard::StoppedStaysStopped)
     }
 
-    /// Is this assignment online?
+    /// Returns whether the group is online under this assignment.
     pub(super) fn is_online(&self, group: &Group, assignment: &Assignment) -> bool {
         let seen = self.seen.groups.get(&group.name);
         seen.is_some_and(|seen| seen.online == Some(assignment.at))
     }
 
-    /// Is nothing of this assignment left to run, though nobody has reported it? Its node may still write what it had in memory. The
-    /// disk of a file system refuses that, or else people have said `fence=none`: that they want the group to go on at that price.
+    /// Returns whether the assignment is certain to have stopped running, even without a report.
+    /// Its node may still flush buffered writes. A file system's disk refuses those, unless the
+    /// operator has accepted the risk with `fence=none`.
     pub(super) fn is_over(&self, assignment: &Assignment) -> bool {
         self.seen.is_over(&assignment.node) || !self.stands(Guard::EndIsOver)
     }
 }
 
-/// As many moments of one kind are kept: more than a group may move in its period.
+/// Maximum number of timestamps per list. It exceeds the number of moves that a group may make per
+/// period.
 pub(super) const MOMENTS_MAX: usize = 64;
 
-/// The order that a round of planning makes for one object.
+/// A builder for the order that a planning round makes for one object.
 pub(super) struct Draft<'a> {
     above: String,
     edit: Edit<'a>,
@@ -247,7 +252,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Nothing is left of the object.
+    /// Deletes the whole object.
     pub(super) fn clear_all(&mut self) {
         self.edit.delete(
             self.above
@@ -256,7 +261,7 @@ impl<'a> Draft<'a> {
         );
     }
 
-    /// The order; none when nothing would change.
+    /// Builds the order, or returns `None` if nothing would change.
     pub(super) fn order(self, reason: String) -> Option<Order> {
         let about = self
             .above

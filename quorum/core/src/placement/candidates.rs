@@ -7,39 +7,40 @@ use crate::views::{Group, Node, Resource, Views};
 use std::fmt;
 use std::time::Duration;
 
-/// Why a node does not get a group.
+/// Why a node cannot take a group.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[non_exhaustive]
 pub enum Obstacle {
-    /// It is no member now.
+    /// The node is not currently a member.
     Offline,
-    /// It leaves the cluster, or was evicted.
+    /// The node is leaving the cluster or was evicted.
     Leaving,
-    /// It is paused.
+    /// The node is paused.
     Paused,
-    /// The group names other nodes as the only ones.
+    /// The group is restricted to other nodes.
     NotAllowed,
-    /// It does not have what this type of resource needs.
+    /// The node lacks the prerequisites of this resource type.
     TypeMissing(String),
-    /// The group is on the quorum disk, which this node owns.
+    /// The group is on the quorum disk, which the named node owns.
     DiskIsWith(String),
-    /// It says so itself.
+    /// The node reports that it cannot run the group, for this reason.
     Unable(String),
-    /// The group has an address in this network, where nobody reaches the node for this reason.
+    /// The node is unreachable in a network in which the group has an address. Holds the network
+    /// and the reason.
     Unreached(String, String),
-    /// It has too little memory or too few processors left.
+    /// The node has too little memory or too few processors left.
     NoRoom(String),
-    /// Its copy of the group's data lacks acknowledged writes.
+    /// The node's copy of the group's data lacks acknowledged writes.
     StaleCopy,
-    /// The cluster's log was recovered, so nobody knows whether its copy is current.
+    /// The cluster's log was recovered, so it is unknown whether the node's copy is current.
     DoubtedCopy,
-    /// It receives no changes, so it would not learn of the assignment.
+    /// The node receives no changes, so it would not learn of the assignment.
     Lagging,
-    /// It has no current standby of this group.
+    /// The node has no current standby of the named group.
     NoStandby(String),
 }
 
-/// As words that go behind the node's name.
+/// Formats the rest of a sentence that begins with the node's name.
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -67,7 +68,8 @@ impl fmt::Display for Obstacle {
     }
 }
 
-/// The nodes that were lost so often of late that they get a group only when no other can.
+/// Returns the nodes that are quarantined after repeated recent losses. They get a group only if no
+/// other node can.
 #[must_use]
 pub fn avoided(database: &Database, seen: &Seen, clock: Clock) -> Vec<String> {
     let next = database.position();
@@ -77,7 +79,7 @@ pub fn avoided(database: &Database, seen: &Seen, clock: Clock) -> Vec<String> {
     nodes.map(|node| node.name.clone()).collect()
 }
 
-/// Whether this node could run the group if it owned the quorum disk.
+/// Returns whether `node` could run the group if it owned the quorum disk.
 pub(crate) fn may_run(database: &Database, seen: &Seen, group: &Group, node: &Node) -> bool {
     let next = database.position();
     let board = Board::new(database, seen, next, Clock::default(), Guards::ALL_ON);
@@ -85,8 +87,8 @@ pub(crate) fn may_run(database: &Database, seen: &Seen, group: &Group, node: &No
     obstacle.is_none_or(|why| matches!(why, Obstacle::DiskIsWith(_)))
 }
 
-/// Whether one of these nodes has a wanted group or may get one. While no group is wanted, any node
-/// that is not paused counts.
+/// Returns whether any of these nodes has or may get a group that should run. If no group should
+/// run, any node that is not paused counts.
 pub(crate) fn can_work(views: &Views, side: &[&Node], may_get: impl Fn(&Group) -> bool) -> bool {
     let mut wanted = views.groups.values().filter(|one| one.wanted).peekable();
     let all_paused = side.iter().all(|node| node.paused || node.leaving);
@@ -101,7 +103,7 @@ pub(crate) fn can_work(views: &Views, side: &[&Node], may_get: impl Fn(&Group) -
 }
 
 impl<'a> Board<'a> {
-    /// What keeps this node from running this group; none when it may.
+    /// Returns why `node` cannot run the group, or `None` if it can.
     pub(super) fn obstacle(&self, group: &Group, node: &Node) -> Option<Obstacle> {
         let paused = node.paused && self.stands(Guard::PausedGetsNone);
         let paused = || paused.then_some(Obstacle::Paused);
@@ -109,7 +111,8 @@ impl<'a> Board<'a> {
         why.or_else(|| self.disk_obstacle(group, node))
     }
 
-    /// A group on the quorum disk runs where its owner is. It comes last: a move to another node takes the disk along.
+    /// Requires a group on the quorum disk to run on the disk's owner. This is checked last,
+    /// because a move to another node takes the disk along.
     fn disk_obstacle(&self, group: &Group, node: &Node) -> Option<Obstacle> {
         let owner = &self.seen.owner;
         let elsewhere = group.is_on_quorum_disk() && node.name != *owner;
@@ -117,7 +120,8 @@ impl<'a> Board<'a> {
         elsewhere.then(|| Obstacle::DiskIsWith(owner.clone()))
     }
 
-    /// The same for a node that had the group before its pause, and may have it back.
+    /// Like `obstacle`, but ignores the quorum disk and a pause, since a paused node may take back
+    /// its former group.
     fn lasting_obstacle(&self, group: &Group, node: &Node) -> Option<Obstacle> {
         let name = node.name.as_str();
         if !self.seen.is_member(name) && self.stands(Guard::OnlyMembers) {
@@ -156,14 +160,14 @@ impl<'a> Board<'a> {
         why.or_else(|| self.room_obstacle(group, node))
     }
 
-    /// A network in which the group has an address, and in which nobody reaches this node. Where the group is already its own checks
-    /// tell that: a switch that starts again moves nothing.
+    /// Finds a network in which the group has an address and the node is unreachable. The group's
+    /// current node is left to its own health checks, so that a switch restart moves nothing.
     fn network_obstacle(&self, group: &Group, name: &str) -> Option<Obstacle> {
         if group.node() == Some(name) || !self.stands(Guard::OnlyWhereClientsReachIt) {
             return None;
         }
         let faults = &self.seen.nodes.get(name)?.faults;
-        // Somebody may have named an interface that works.
+        // An explicitly configured interface may still work.
         let names_one = |one: &&Resource| {
             let mut names = ["interface", "nic"].into_iter();
             names.any(|name| one.parameters.contains_key(name))
@@ -176,13 +180,14 @@ impl<'a> Board<'a> {
         })
     }
 
-    /// The node with this name, if it may run the group.
+    /// Returns the named node if it may run the group.
     pub(super) fn able(&self, group: &Group, name: &str) -> Option<&'a Node> {
         let node = self.views.nodes.get(name)?;
         self.obstacle(group, node).is_none().then_some(node)
     }
 
-    /// The same for the node that the group comes from: a pause does not keep it from taking the group back.
+    /// Like `eligible`, for the group's previous node, which may take the group back even while
+    /// paused.
     pub(super) fn able_again(&self, group: &Group, name: &str) -> Option<&'a Node> {
         let node = self.views.nodes.get(name)?;
         let why = self
@@ -191,7 +196,7 @@ impl<'a> Board<'a> {
         why.is_none().then_some(node)
     }
 
-    /// The nodes that may run the group, the best one first.
+    /// Returns the nodes that may run the group, best first.
     pub(super) fn choices(&self, group: &Group) -> Vec<&'a Node> {
         let able = |node: &&Node| self.obstacle(group, node).is_none();
         let mut nodes: Vec<&Node> = self.views.nodes.values().filter(able).collect();
@@ -203,7 +208,7 @@ impl<'a> Board<'a> {
         nodes
     }
 
-    /// The best of them, but none on which the group has just failed.
+    /// Returns the best node on which the group has not failed recently.
     pub(super) fn untried(&self, group: &Group, besides: Option<&str>) -> Option<&'a Node> {
         let tried = |node: &Node| {
             let failed = Some(node.name.as_str()) == besides || self.has_failed_on(group, node);
@@ -212,7 +217,8 @@ impl<'a> Board<'a> {
         self.choices(group).into_iter().find(|node| !tried(node))
     }
 
-    /// The lowest is the best. Equal ones do not exist, since numbers are unique.
+    /// Returns a sort key, where lower is better. There are no ties, because node numbers are
+    /// unique.
     fn rank(&self, group: &Group, node: &Node) -> Rank {
         let if_stands = |guard, value: usize| if self.stands(guard) { value } else { 0 };
         let name = node.name.as_str();
@@ -236,7 +242,7 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// How many numbers it is behind the present node, going round.
+    /// Returns the distance from the current node's number to that of `node`, wrapping around.
     fn distance(&self, group: &Group, node: &Node) -> u8 {
         let present = group.node().and_then(|name| self.views.nodes.get(name));
         let from = present.filter(|_| self.stands(Guard::NextAfterThePresent));
@@ -255,7 +261,7 @@ impl<'a> Board<'a> {
             .count()
     }
 
-    /// Has it been lost so often that nothing should depend on it?
+    /// Returns whether the node was lost too frequently to be relied on.
     pub(super) fn is_quarantined(&self, node: &Node) -> bool {
         node.losses.windows(QUARANTINE_LOSSES).any(|losses| {
             let (first, last) = (losses[0], losses[QUARANTINE_LOSSES - 1]);
@@ -264,7 +270,7 @@ impl<'a> Board<'a> {
         })
     }
 
-    /// Has it moved by itself as often as it may?
+    /// Returns whether the group has reached its limit of automatic moves.
     pub(super) fn has_moved_enough(&self, group: &Group) -> bool {
         let recent = group
             .moves
@@ -274,11 +280,11 @@ impl<'a> Board<'a> {
     }
 }
 
-/// A node that is lost so often…
+/// Number of losses within `QUARANTINE_WITHIN` that quarantine a node.
 const QUARANTINE_LOSSES: usize = 3;
-/// …within this time…
+/// The window in which losses count towards a quarantine.
 const QUARANTINE_WITHIN: Duration = Duration::from_hours(1);
-/// …is avoided for so long after the last time.
+/// How long a quarantine lasts after the last loss.
 pub(super) const QUARANTINE: Duration = Duration::from_hours(2);
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -295,7 +301,7 @@ struct Rank {
     distance: u8,
 }
 
-/// No name means all of them.
+/// Returns whether `only` permits `name`. An empty list permits all nodes.
 fn allows(only: &[String], name: &str) -> bool {
     only.is_empty() || only.iter().any(|one| one == name)
 }

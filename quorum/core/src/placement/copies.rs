@@ -6,7 +6,7 @@ use super::{Obstacle, Order, Wait};
 use crate::views::{Assignment, Failure, Group};
 
 impl Board<'_> {
-    /// What is wrong with this node's copy. Before its first start a group may go anywhere.
+    /// Returns why the node's copy cannot be used. Before its first start a group may go anywhere.
     pub(super) fn copy_obstacle(&self, group: &Group, node: &str) -> Option<Obstacle> {
         match &group.copies {
             Some(record) if record.is_doubted(&self.views.cluster) => Some(Obstacle::DoubtedCopy),
@@ -15,8 +15,8 @@ impl Board<'_> {
         }
     }
 
-    /// A group for readers runs beside a current standby, or beside the primary while there is
-    /// none.
+    /// Requires a group for readers to run on a node with a current standby, or with the primary if
+    /// there is no standby.
     fn standby_obstacle(&self, group: &Group, node: &str) -> Option<Obstacle> {
         let leader = self.views.groups.get(group.standby_of.as_ref()?)?;
         let record = leader.copies.as_ref()?;
@@ -30,8 +30,9 @@ impl Board<'_> {
         (!fits).then(|| Obstacle::NoStandby(leader.name.clone()))
     }
 
-    /// A node often fails a start only because its copy is not the right one. Once that copy is
-    /// current beside a steady primary, the failure must not keep the node from taking over.
+    /// Clears the failures of nodes whose copy is current again while the primary is stable. A
+    /// start often fails only because of an unsuitable copy, which must not prevent a later
+    /// takeover.
     pub(super) fn forgive_copies(&self, group: &Group, present: &Assignment) -> Option<Order> {
         let record = group.copies.as_ref().filter(|one| !one.marks.is_empty())?;
         let is_void = |one: &&Failure| one.node != present.node && record.names(&one.node);
@@ -55,7 +56,7 @@ impl Board<'_> {
         ))
     }
 
-    /// The nodes with current copies, if none of them is online.
+    /// Returns a wait for the nodes with current copies, if none of them is online.
     pub(super) fn waits_for_copy(&self, group: &Group) -> Option<Wait> {
         let record = group.copies.as_ref()?;
         if record.is_doubted(&self.views.cluster) {

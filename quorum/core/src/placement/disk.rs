@@ -1,14 +1,15 @@
-//! The quorum disk as a thing that groups live on: it goes to another node when everything on it has stopped.
+//! Hands the quorum disk to another node once all groups stored on it have stopped.
 //!
-//! The owner gives it away at once then, and whoever has it next begins an epoch. That ends the order, also when another node than
-//! the one in it has taken the disk. So the order needs no time limit.
+//! The owner then parks the disk immediately, and the next owner starts an epoch. That ends the
+//! hand-over order, even if a node other than the designated one took the disk, so the order needs
+//! no timeout.
 
 use super::board::{Board, Draft};
 use super::{Guard, Order, can_own};
 use crate::views::Group;
 
 impl Board<'_> {
-    /// The node that the quorum disk is about to go to.
+    /// Returns the target of a pending hand-over.
     pub(super) fn hand_over(&self) -> Option<&str> {
         let order = self.views.cluster.hand_over.as_ref()?;
         let valid =
@@ -16,16 +17,16 @@ impl Board<'_> {
         (valid && order.to != self.seen.owner).then_some(order.to.as_str())
     }
 
-    /// The same, when nothing on the disk runs any more.
+    /// Returns the target of a pending hand-over once no group on the disk is running.
     pub(super) fn disk_may_go(&self) -> Option<&str> {
         let busy = self.groups_on_it().any(|group| group.assignment.is_some());
         let busy = busy && self.stands(Guard::HandOverWaitsForStops);
         self.hand_over().filter(|_| !busy && !self.is_draining())
     }
 
-    /// Whether a group is down on its way from a paused owner to another node. A new owner may need
-    /// a lease before it places anything, so the group goes first. That does not apply if there are
-    /// groups on the disk, which are down until it has moved.
+    /// Returns whether a group is down while moving off a paused owner. A new owner may have to
+    /// wait for a lease period before it places anything, so the group moves first. That does not
+    /// apply if there are groups on the disk, which are down until it has moved.
     fn is_draining(&self) -> bool {
         let owner = &self.seen.owner;
         let is_in_transit = |group: &Group| {
@@ -39,7 +40,7 @@ impl Board<'_> {
             && self.views.groups.values().any(is_in_transit)
     }
 
-    /// An order to hand it over is cleared away when it has been carried out, and when it cannot be.
+    /// Clears a hand-over order that has completed or cannot be carried out.
     pub(super) fn order_for_disk(&self) -> Option<Order> {
         let order = self.views.cluster.hand_over.as_ref()?;
         let node = self.views.nodes.get(&order.to);
@@ -49,11 +50,11 @@ impl Board<'_> {
             .groups_on_it()
             .any(|group| group.held && group.assignment.is_some());
         if self.hand_over().is_some() && able && !held {
-            // What is on the disk stands still until this owner has given it away.
+            // The groups on the disk stay stopped until this owner has handed it over.
             return None;
         }
         let mut draft = Draft::of(self, "cluster".into(), "placement");
-        // Earlier versions have set a time limit, too.
+        // Earlier versions also set a timeout.
         draft.clear(&["disk_to", "disk_to_since", "disk_to_until_ms"]);
         let owner = &self.seen.owner;
         draft.order(if order.to == *owner {

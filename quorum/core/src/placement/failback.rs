@@ -5,13 +5,13 @@ use super::{Guard, Order};
 use crate::views::{Assignment, Group, Node};
 use std::time::Duration;
 
-/// Nothing goes back to a node that has been a member for a shorter time.
+/// How long a node must have been a member before groups fail back to it.
 const STEADY: Duration = Duration::from_mins(5);
-/// So many tries in six hours, one an hour.
+/// Maximum number of attempts in six hours, at most one per hour.
 const TRIES_MAX: usize = 3;
 
 impl Board<'_> {
-    /// The order that sends it back, if one is due.
+    /// Returns the group's failback order, if one is due.
     pub(super) fn fail_back(&self, group: &Group, present: &Assignment) -> Option<Order> {
         let open = group.may_fail_back(self.clock.weekday(), self.clock.minute)
             || !self.stands(Guard::FailbackKeepsItsHours);

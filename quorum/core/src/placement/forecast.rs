@@ -1,4 +1,5 @@
-//! What would happen: the shipped planner, run on the present state until it has nothing left to order.
+//! What-if forecasts, made by running the real planner on the current state until it has no more
+//! orders.
 
 use super::board::Board;
 use super::supposed::{disk_fails, network_fails, node_fails};
@@ -9,55 +10,58 @@ use crate::views::Group;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// What is supposed.
+/// A hypothetical event.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum WhatIf {
-    /// This node fails, and all its leases end.
+    /// The named node fails, and all its leases expire.
     NodeFails(String),
     /// These effects are written.
     Change(Vec<Effect>),
     /// This network fails.
     NetworkFails {
-        /// Its name.
+        /// The network's name.
         network: String,
-        /// Only for this node: its cable, say.
+        /// The only affected node, for example after a cable fault, or `None` for all nodes.
         node: Option<String>,
     },
-    /// The quorum disk does not answer any more.
+    /// The quorum disk stops responding.
     DiskFails,
 }
 
-/// What would come of it.
+/// The predicted result of a hypothetical event.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Forecast {
-    /// The orders that the planner would give, in their order.
+    /// The orders that the planner would issue, in sequence.
     pub orders: Vec<Order>,
-    /// The groups that would not stay as they are, by name.
+    /// The affected groups, sorted by name.
     pub fates: Vec<Fate>,
 }
 
-/// What would become of one group.
+/// The predicted outcome for one group.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Fate {
     /// The group.
     pub group: String,
-    /// Where it runs now.
+    /// The group's current node.
     pub from: Option<String>,
-    /// Where it would run; none when it would not.
+    /// The node that would run the group, or `None` if it would not run.
     pub to: Option<String>,
-    /// Why it would not, in words that go behind its name.
+    /// Why the group would not run, phrased to follow its name.
     pub why: Option<String>,
-    /// Its node would be lost: the group starts elsewhere when its lease there is over.
+    /// Whether the group's node would be lost, so that it starts elsewhere only after that node's
+    /// lease expires.
     pub is_lost: bool,
 }
 
-/// Rounds of planning until nothing changes any more. A group needs four at most: released, named, online, sent back.
+/// Maximum number of planning rounds. A group needs at most four: released, assigned, online, sent
+/// back.
 const ROUNDS_MAX: usize = 64;
-/// A migration is opened, quiets its group, copies, switches and ends.
+/// Extra rounds per guest: a migration starts, quiesces its group, copies, switches and ends.
 const ROUNDS_OF_GUEST: usize = 5;
 
-/// What would come of this, if the cluster keeps its quorum. [`Votes::forecast`] also checks that.
+/// Predicts the result of `what`, assuming that the cluster keeps its quorum. [`Votes::forecast`]
+/// also checks that.
 #[must_use]
 pub fn forecast(database: &Database, seen: &Seen, clock: Clock, what: &WhatIf) -> Forecast {
     Votes::default().forecast(database, seen, clock, what)
@@ -152,7 +156,7 @@ pub(super) fn outcome(
     })
 }
 
-/// Nothing is ordered without the disk.
+/// Builds the forecast for a failed quorum disk, without which no orders can be issued.
 fn without_disk(running: &BTreeMap<String, String>, why: &BTreeMap<String, String>) -> Forecast {
     let fates = running.iter().filter_map(|(group, node)| {
         Some(Fate {
@@ -169,9 +173,9 @@ fn without_disk(running: &BTreeMap<String, String>, why: &BTreeMap<String, Strin
     }
 }
 
-/// Where each running group would go if its node failed; none for a group that would have nowhere to go.
+/// Returns where each running group would go if its node failed, or `None` if it has nowhere to go.
 ///
-/// One round of planning for each node tells it, which is cheap enough for every look at a cluster's status.
+/// This takes one planning round per node, which is cheap enough for every status request.
 #[must_use]
 pub fn if_its_node_fails(
     database: &Database,
@@ -198,7 +202,7 @@ pub fn if_its_node_fails(
     found
 }
 
-/// The groups that run, each with its node.
+/// Returns the running groups, each with its node.
 pub(super) fn running(database: &Database, seen: &Seen) -> BTreeMap<String, String> {
     let running = database.views().groups.values();
     let running =
@@ -212,7 +216,7 @@ fn runs_on<'a>(group: &'a Group, seen: &Seen) -> Option<&'a str> {
     runs.then_some(present.node.as_str())
 }
 
-/// What the steps of this migration would report.
+/// Returns the verdicts that this migration's steps would report.
 fn verdicts(open: &Migration, arrives: bool) -> Vec<StepSeen> {
     let steps = open.stage.steps().iter().chain([&Step::Receive]);
     let seen = |step: &Step| StepSeen {
@@ -228,7 +232,7 @@ fn verdicts(open: &Migration, arrives: bool) -> Vec<StepSeen> {
     steps.map(seen).collect()
 }
 
-/// Every member does what the database says, and reports it.
+/// Simulates every member carrying out its assignments and reporting the result.
 fn obey(database: &Database, seen: &mut Seen) {
     for group in database.views().groups.values() {
         let Some(present) = &group.assignment else {

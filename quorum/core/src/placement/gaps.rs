@@ -1,13 +1,13 @@
-//! What a member cannot reach, and would need if the owner failed.
+//! The disks and nodes that a member cannot reach but would need if the owner failed.
 //!
-//! A member talks only to the owner, so nothing in its daily work shows that it has lost a quorum
+//! A member talks only to the owner, so normal operation does not reveal that it has lost a quorum
 //! disk or another member. Each member therefore checks, and reports its gaps with its state.
 
 use super::{NodeSeen, Seen};
 use crate::node::Interface;
 use crate::views::Views;
 
-/// Something that a member does not reach.
+/// A disk or node that a member cannot reach.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[non_exhaustive]
 pub enum Gap {
@@ -18,8 +18,8 @@ pub enum Gap {
 }
 
 impl Gap {
-    /// The gap as an entry of a node's networks. No network can have such a name, and owners of
-    /// all versions pass the entry on.
+    /// Encodes the gap as an entry in a node's network map. No real network can have such a name,
+    /// and owners of all versions forward the entry.
     #[must_use]
     pub fn entry(&self, why: String) -> (String, Interface) {
         let fault = Some(why);
@@ -47,7 +47,7 @@ impl Gap {
 }
 
 impl NodeSeen {
-    /// What the node does not reach, each with the reason.
+    /// Iterates over the node's gaps, each with its reason.
     pub fn gaps(&self) -> impl Iterator<Item = (Gap, &str)> {
         let faults = self.faults.iter();
         faults.filter_map(|(key, why)| Some((Gap::from_key(key)?, why.as_str())))
@@ -58,7 +58,8 @@ impl NodeSeen {
     }
 }
 
-/// Whether this member could take the quorum disks and pass changes on to all other members.
+/// Returns whether this member could take the quorum disks and replicate changes to all other
+/// members.
 pub(crate) fn can_own(views: &Views, seen: &Seen, name: &str) -> bool {
     let Some(node) = seen.nodes.get(name).filter(|node| node.member) else {
         return false;

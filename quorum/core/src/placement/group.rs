@@ -1,10 +1,10 @@
-//! What happens next to one group.
+//! Plans the next step for one group.
 //!
 //! ```text
-//!   nobody is named ──start──► named ──release──► named, released ──report, or its end──► the next one is named
-//!          ▲                     │ lost, and its end is over                        │
-//!          │                     └──────────────► the next one is named             │ nobody is to run it
-//!          └────────────────────────────────────────────────────────────────────────┘
+//!   unassigned ──start──► assigned ──release──► released ──report or lease expiry──► reassigned
+//!       ▲                    │ node lost, lease expired              │
+//!       │                    └──────────► reassigned                 │ no node should run it
+//!       └────────────────────────────────────────────────────────────┘
 //! ```
 
 use super::board::{Board, Draft, MOMENTS_MAX, MOVES_PERIOD};
@@ -12,35 +12,36 @@ use super::{FailureSeen, Guard, Obstacle, Order, Wait};
 use crate::views::{Assignment, Failure, Group, Node, one_line};
 use std::time::Duration;
 
-/// A group has arrived when it has been online for so long without a break. Many a program that cannot run somewhere begins there
-/// all the same, and ends at once.
+/// How long a group must stay online before its move counts as complete. Many programs start even
+/// where they cannot run, and then exit immediately.
 pub(super) const STEADY: Duration = Duration::from_secs(5);
 
-/// That something is missing on a node shows this long after a failure at the latest.
+/// Maximum delay between a failure and the node's report of a missing prerequisite.
 const LACK_SHOWS_WITHIN: Duration = Duration::from_secs(10);
 
-/// What has failed is no resource of the group any more, and its node has yet to hear of that.
+/// Returns whether the failed resource has since been removed or stopped, which its node does not
+/// know yet.
 fn is_void(group: &Group, failure: &FailureSeen) -> bool {
     let failed = failure.resource.as_deref();
     let is_gone = |name| group.resources.get(name).is_none_or(|one| !one.wanted);
     failed.is_some_and(is_gone)
 }
 
-/// Why the next node is named.
+/// The reason for a new assignment.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cause {
-    /// Nobody was named.
+    /// The group was unassigned.
     Start,
-    /// An operator, or a failback, sends it there.
+    /// An operator or a failback chose the node.
     Sent,
     /// A planned move has failed.
     Back,
-    /// The cluster moves it by itself.
+    /// The cluster chose the node automatically.
     Chosen,
 }
 
 impl<'a> Board<'a> {
-    /// The one order that is due for this group, if any.
+    /// Returns the order that is due for this group, if any.
     pub(super) fn order_for(&self, group: &Group) -> Option<Order> {
         if group.held && self.stands(Guard::HeldIsLeftAlone) {
             return None;
@@ -53,7 +54,8 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// Where this group goes when its node is lost, at once or after those that start before it.
+    /// Returns where the group goes when its node is lost, either immediately or after the groups
+    /// that must start first.
     pub(super) fn after_loss(&mut self, group: &'a Group) -> Option<String> {
         if let Some(order) = self.order_for(group) {
             self.note(group, &order);
@@ -67,7 +69,7 @@ impl<'a> Board<'a> {
         present.and_then(|_| Some(self.choices(group).first()?.name.clone()))
     }
 
-    /// Nobody is named.
+    /// Plans for an unassigned group.
     fn start(&self, group: &Group) -> Option<Order> {
         if group.deleting {
             let mut draft = Draft::group(self, group, "placement");
@@ -83,7 +85,7 @@ impl<'a> Board<'a> {
         self.assign(draft, group, &to, Cause::Start, reason)
     }
 
-    /// Its node is no member.
+    /// Plans for a group whose node is not a member.
     fn fail_over(&self, group: &Group, present: &Assignment) -> Option<Order> {
         let lost = &present.node;
         if !self.is_over(present) {
@@ -116,7 +118,7 @@ impl<'a> Board<'a> {
         self.assign(draft, group, &to.name, cause, reason)
     }
 
-    /// Its node is to stop it, or has.
+    /// Plans for a released group, which its node is stopping or has stopped.
     fn move_on(&self, group: &Group, present: &Assignment) -> Option<Order> {
         let seen = self.seen.groups.get(&group.name);
         let stopped = seen
@@ -140,7 +142,8 @@ impl<'a> Board<'a> {
         let from = present.node.as_str();
         let sent = group.target.as_deref().and_then(|to| self.able(group, to));
         let home = self.home(group);
-        // Whoever was sent somewhere, or fails there, goes home first. Whoever has to leave goes home last.
+        // A group that was sent to a target, or failed there, prefers its previous node. A group
+        // that must leave its node returns there only as a last resort.
         let homesick = group.target.is_some() || group.back.as_deref() != Some(from);
         let best = || self.choices(group).first().copied();
         let (to, cause) = if let Some(to) = sent {
@@ -165,14 +168,14 @@ impl<'a> Board<'a> {
         self.assign(draft, group, &to.name, cause, reason)
     }
 
-    /// Where it was before a planned move, if it can go back there.
+    /// Returns the group's node before a planned move, if the group can return there.
     fn home(&self, group: &Group) -> Option<&Node> {
         let home = group.back.as_deref();
         let home = home.filter(|_| self.stands(Guard::PlannedMoveGoesBack));
         home.and_then(|home| self.able_again(group, home))
     }
 
-    /// It runs, or is about to, on a member.
+    /// Plans for a group that is running or starting on a member.
     fn look_after(&self, group: &Group, present: &Assignment) -> Option<Order> {
         let (name, from) = (&group.name, present.node.as_str());
         if !self.should_run(group) {
@@ -227,7 +230,7 @@ impl<'a> Board<'a> {
             if let Some(to) = self.live_choice(group) {
                 return self.open(group, present, &to.name);
             }
-            // A guest is stopped only for a node that goes away.
+            // A guest is stopped only if its node is leaving.
             if !node.leaving {
                 return self.arrive(group, present);
             }
@@ -235,12 +238,13 @@ impl<'a> Board<'a> {
         self.release(group, "placement", format!("{why}: {name} is released"))
     }
 
-    /// It has used up its restarts on its node.
+    /// Plans for a group that has exhausted its restarts on its node.
     fn after_failure(&self, group: &Group, present: &Assignment, why: &str) -> Option<Order> {
         let (name, on) = (&group.name, present.node.as_str());
         let mut draft = Draft::group(self, group, "failover");
         let seen = self.seen.groups.get(name);
-        // A link or a disk is missing there: that says nothing against the group, which starts again when it is back.
+        // A missing link or disk does not count against the group, which starts again once it is
+        // back.
         let lacks = seen.is_some_and(|seen| seen.unable.contains_key(on));
         let lacks = lacks && self.stands(Guard::WhatIsMissingIsNoFailure);
         let why = one_line(&format!("{why}, on {on}"));
@@ -283,7 +287,8 @@ impl<'a> Board<'a> {
         draft.order(format!("{name} {outcome}: {told}"))
     }
 
-    /// What has failed may still run in part: its node stops the rest, and reports that, before the next one is named.
+    /// Releases a failed group. Parts of it may still be running, so its node must stop them and
+    /// report that before the group is reassigned.
     fn let_go(
         &self,
         mut draft: Draft<'_>,
@@ -298,8 +303,8 @@ impl<'a> Board<'a> {
         draft.order(reason)
     }
 
-    /// Somebody has mended what had failed, and its node has heard of that: it counts as new. Before that the node may still report
-    /// the old failure.
+    /// Clears the failures of a group that was fixed, once its node has applied the fix. Until then
+    /// the node may still report the old failure.
     fn try_again(&self, group: &Group, present: &Assignment) -> Option<Order> {
         let seen = self.seen.groups.get(&group.name)?;
         let runs = [seen.pending, seen.online].contains(&Some(present.at));
@@ -311,9 +316,9 @@ impl<'a> Board<'a> {
         draft.order(format!("{} is tried again on {}", group.name, present.node))
     }
 
-    /// What a move leaves behind is cleared away when the group has arrived: until then it can go back.
+    /// Clears a move's state once the group is stable on its new node. Until then it can move back.
     fn arrive(&self, group: &Group, present: &Assignment) -> Option<Order> {
-        // Of a thousand groups nearly all have arrived long ago.
+        // Fast path: in a large cluster, almost no group has a move to complete.
         let leaves = group.failed.is_some() || group.back.is_some() || group.displaced.is_some();
         if !leaves || !self.is_online(group, present) {
             return None;
@@ -332,7 +337,7 @@ impl<'a> Board<'a> {
         draft.order(format!("{} is online on {node}", group.name))
     }
 
-    /// The node is to stop the group. It stays named until that is answered.
+    /// Orders the group's node to stop it. The group stays assigned until the node confirms.
     pub(super) fn release(
         &self,
         group: &Group,
@@ -347,7 +352,7 @@ impl<'a> Board<'a> {
         draft.order(reason)
     }
 
-    /// Nobody is named any more.
+    /// Removes the group's assignment.
     fn unname(&self, group: &Group, present: &Assignment) -> Option<Order> {
         let mut draft = Draft::group(self, group, "placement");
         draft.set("last", present.node.as_str());
@@ -370,12 +375,12 @@ impl<'a> Board<'a> {
         draft.order(reason)
     }
 
-    /// Makes the next assignment.
+    /// Writes the new assignment.
     pub(super) fn name_node(&self, draft: &mut Draft<'_>, group: &Group, to: &str, cause: Cause) {
         draft.set("node", to);
         draft.set("assigned", self.next.to_string());
         draft.clear(&["released", "target", "last", "freed", "failed", "mended"]);
-        // Only what is on its way from there can go back.
+        // Keep `back` only while the group is moving away from that node.
         if group.back.as_deref() != group.node() || group.node() == Some(to) {
             draft.clear(&["back"]);
         }
@@ -409,7 +414,7 @@ impl<'a> Board<'a> {
         all[all.len().saturating_sub(MOMENTS_MAX)..].to_vec()
     }
 
-    /// The failures but the last one, if that has just been counted against this node.
+    /// Returns the failures without the last one, if that was just recorded for `node`.
     fn failures_without(&self, group: &Group, node: &str) -> Option<Vec<String>> {
         let (last, others) = group.failures.split_last()?;
         let is_it = last.node == node && self.is_recent(last.at_ms, LACK_SHOWS_WITHIN);

@@ -1,89 +1,91 @@
-//! The guards of placement, each by name.
+//! The named guards of placement.
 
 crate::guards::guards! {
-    // One node at a time.
-    /// While a node is named and not released, it is a member or its end is over before another is named.
+    // A group runs on one node at a time.
+    /// A group that has not been released is reassigned only after its node is no longer a member,
+    /// and that node's last lease and stop time have passed.
     EndIsOver,
-    /// A released group moves on only when its node has reported, or its end is over.
+    /// A released group moves only after its node has reported the stop, or that node's last lease
+    /// and stop time have passed.
     ReleaseIsAnswered,
-    /// A report counts for the assignment that it names alone.
+    /// A report counts only for the assignment that it names.
     ReportNamesTheAssignment,
-    /// A failure is no report of a stop: the group is released first.
+    /// A failure does not count as a stop report: the group is released first.
     FailureIsReleased,
 
-    // Who may run a group.
+    // Which nodes may run a group.
     /// Only a member gets a group.
     OnlyMembers,
-    /// A paused node gets none.
+    /// A paused node gets no group.
     PausedGetsNone,
-    /// A node that leaves, or was evicted, gets none.
+    /// A node that is leaving or was evicted gets no group.
     LeavingGetsNone,
-    /// Only the group's possible nodes get it.
+    /// A group is assigned only to one of its possible nodes.
     OnlyPossibleNodes,
-    /// Only nodes that have the types of its resources get it.
+    /// A group is assigned only to a node that supports all its resource types.
     OnlyNodesWithItsTypes,
-    /// A node that says that it cannot run the group does not get it.
+    /// A group is not assigned to a node that reports being unable to run it.
     UnableGetsNone,
-    /// A node that no client reaches in a network of the group does not get it.
+    /// A group is not assigned to a node that clients cannot reach on one of the group's networks.
     OnlyWhereClientsReachIt,
-    /// A group on the quorum disk runs where that disk's owner is.
+    /// A group on the quorum disk runs on the node that owns the disk.
     QuorumDiskStaysWithOwner,
 
-    // Which of them.
-    /// The nodes that it prefers come first, in their order.
+    // How eligible nodes are ranked.
+    /// The group's preferred nodes come first, in the listed order.
     PreferredFirst,
     /// Without a preference the node with the fewest groups comes first.
     FewestGroupsFirst,
-    /// Among equals it is the next one after the present node.
+    /// Ties go to the next node after the current one.
     NextAfterThePresent,
     /// A node on which the group has just failed comes last.
     FailedThereLast,
-    /// A node that keeps being lost gets a group only when no other can.
+    /// A node that is lost repeatedly gets a group only if no other node can run it.
     QuarantinedLast,
-    /// A node with a group that this one keeps away from comes after the others.
+    /// A node that runs a group from which this group should be kept apart ranks lower.
     ApartFirst,
 
-    // When.
-    /// What is stopped on purpose stays stopped.
+    // When groups start, stop and move.
+    /// A group that was stopped on purpose stays stopped.
     StoppedStaysStopped,
     /// A group that is held is left alone.
     HeldIsLeftAlone,
-    /// A hold of the whole cluster ends when its time is over.
+    /// A cluster-wide hold ends when it expires.
     HoldEnds,
-    /// A group starts after those that it names.
+    /// A group starts after the groups in its `after` list.
     StartsAfter,
     /// Groups stop in the opposite order when the whole cluster stops.
     StopsBefore,
     /// At a cold start a group waits for the node that it prefers.
     ColdStartWaits,
-    /// A group that has moved too often has failed.
+    /// A group that has moved too often is marked as failed.
     MovesAreBounded,
-    /// A group that has just failed on every node is not sent round again.
+    /// A group that has just failed on every node is not tried on them again.
     NoSecondRound,
-    /// A group that fails where a link or a disk is missing has not failed.
+    /// A failure on a node that lacks a link or a disk does not count against the group.
     WhatIsMissingIsNoFailure,
-    /// A planned move that fails ends where it began.
+    /// If a planned move fails, the group returns to its original node.
     PlannedMoveGoesBack,
-    /// A pause moves a group only where it can run.
+    /// Pausing a node moves a group only if the group can run elsewhere.
     PauseStopsNothing,
-    /// A pause that keeps the groups moves none.
+    /// If a node is paused with the option to keep its groups, no group moves.
     PauseMayKeep,
 
     // Failback.
-    /// It undoes what the cluster did, never what an operator did.
+    /// Failback undoes only automatic moves, never an operator's.
     FailbackUndoesTheClusterOnly,
-    /// It keeps its hours.
+    /// Failback happens only during the configured hours.
     FailbackKeepsItsHours,
-    /// It waits until the node has been up for some minutes.
+    /// Failback waits until the node has been up for several minutes.
     FailbackWaitsForASteadyNode,
-    /// It tries so many times only.
+    /// The number of failback attempts is limited.
     FailbackTriesAreBounded,
 
     // The quorum disk.
-    /// A group on it stops where the disk is not.
+    /// A group on the quorum disk is stopped on a node that does not own the disk.
     GroupsFollowTheQuorumDisk,
-    /// It is handed over when everything on it has stopped.
+    /// The quorum disk is handed over only after all groups on it have stopped.
     HandOverWaitsForStops,
-    /// An order to hand it over ends with the epoch.
+    /// An order to hand over the quorum disk expires with its epoch.
     HandOverEndsWithItsEpoch,
 }

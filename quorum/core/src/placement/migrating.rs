@@ -9,13 +9,14 @@ use std::time::Duration;
 
 /// A node takes part in at most this many migrations at a time, because they share its network.
 const AT_ONCE: usize = 2;
-/// Checks that have no result after this time end the migration.
+/// Timeout for the checks, after which the migration is abandoned.
 const CHECKS_MAX: Duration = Duration::from_mins(2);
-/// After a failed migration the cluster does not choose that target for this long. An operator may.
+/// How long the cluster avoids a target after a failed migration. An operator may still choose it.
 const AVOIDED_FOR: Duration = Duration::from_mins(10);
 
 impl Draft<'_> {
-    /// Sends the group to that node: live if it has a guest that can, and otherwise by a stop and a start.
+    /// Moves the group to node `to`: by live migration if its guest supports that, and otherwise by
+    /// stopping and starting it.
     pub(super) fn send(&mut self, group: &Group, present: &Assignment, to: &str) {
         let stops = group.live_guest().is_none();
         if stops {
@@ -29,13 +30,13 @@ impl Draft<'_> {
 }
 
 impl<'a> Board<'a> {
-    /// Whether a migration of this group to that node has failed lately.
+    /// Returns whether a migration of `group` to `node` has failed recently.
     pub(super) fn has_stayed_away(&self, group: &Group, node: &Node) -> bool {
         let mut there = group.stayed.iter().filter(|one| one.node == node.name);
         there.any(|one| self.is_recent(one.at_ms, AVOIDED_FOR))
     }
 
-    /// The best node to which its guest could migrate.
+    /// Returns the best migration target for the group's guest.
     pub(super) fn live_choice(&self, group: &Group) -> Option<&'a Node> {
         group.live_guest()?;
         self.choices(group).into_iter().find(|node| {
@@ -44,7 +45,7 @@ impl<'a> Board<'a> {
         })
     }
 
-    /// Opens a migration as soon as the guest is online and both nodes have time for one.
+    /// Starts a migration once the guest is online and both nodes are below their migration limit.
     pub(super) fn open(&self, group: &Group, present: &Assignment, to: &str) -> Option<Order> {
         let (name, from) = (&group.name, present.node.as_str());
         let is_busy = |node: &str| self.load(node).migrations >= AT_ONCE;
@@ -64,7 +65,7 @@ impl<'a> Board<'a> {
         draft.order(format!("{name} is to move live from {from} to {to}"))
     }
 
-    /// Somebody has sent the group there, and it has not been released.
+    /// Plans a requested move to node `to` for a group that has not been released.
     pub(super) fn send_live(&self, group: &Group, present: &Assignment, to: &str) -> Option<Order> {
         if group.live_guest().is_none() {
             let reason = format!("{} cannot move live, and is released", group.name);
@@ -88,7 +89,8 @@ impl<'a> Board<'a> {
         steps.find(|seen| seen.migration == migration.since && seen.step == step)
     }
 
-    /// The next record of this migration, if one is due. Its present node is a member.
+    /// Returns the next record of this migration, if one is due. The group's current node must be a
+    /// member.
     pub(super) fn migrate(
         &self,
         group: &Group,
@@ -117,10 +119,11 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// The source has begun nothing, so the migration can end without its verdict.
+    /// Plans the stages before the copy. The source has not started sending, so the migration can
+    /// end without its verdict.
     fn prepare(&self, group: &Group, present: &Assignment, migration: &Migration) -> Option<Order> {
         let (name, to) = (&group.name, migration.to.as_str());
-        // A new owner has yet to hear a target that is well.
+        // A new owner may not have received a heartbeat from a healthy target yet.
         let is_known = self.seen.is_member(to) || self.seen.is_over(to);
         if let Some(why) = self.target_obstacle(group, to).filter(|_| is_known) {
             return self.stay(group, present, to, &why);
@@ -151,7 +154,8 @@ impl<'a> Board<'a> {
         draft.order(reason)
     }
 
-    /// The source may have begun. A lost target only makes it abort: the guest may have left already.
+    /// Plans the stages in which the source may have started sending. If the target is lost, the
+    /// source is only asked to abort, because the guest may have left already.
     fn decide(&self, group: &Group, present: &Assignment, migration: &Migration) -> Option<Order> {
         let (name, from, to) = (&group.name, &present.node, migration.to.as_str());
         let mut draft = Draft::group(self, group, "migration");
@@ -176,7 +180,7 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// The point of no return.
+    /// Assigns the group to the target. This is the point of no return.
     fn switch(&self, group: &Group, present: &Assignment, migration: &Migration) -> Option<Order> {
         let (name, from, to) = (&group.name, present.node.as_str(), migration.to.as_str());
         let cause = if group.target.is_some() {
@@ -212,7 +216,7 @@ impl<'a> Board<'a> {
         draft.order(format!("{} stays on {}: {why}", group.name, present.node))
     }
 
-    /// Whether its guest is on its way to another node, or waits for its turn.
+    /// Returns whether the group's guest is migrating or waiting to migrate.
     pub(super) fn is_to_migrate(&self, group: &Group) -> bool {
         let node = group.node().and_then(|node| self.views.nodes.get(node));
         let is_drained = node.is_some_and(|node| node.leaving || node.paused && !node.keeps);

@@ -1,17 +1,21 @@
-//! Where groups run: the planner of the quorum disk's owner, the same for what people ask and for what fails.
+//! The planner, which decides where groups run. The owner of the quorum disk uses it for both
+//! operator requests and failures.
 //!
 //! ```text
-//!   database + what was seen + the time of day ──plan──► orders, each one entry of the log
+//!   database + observed state + time of day ──plan──► orders, one log entry each
 //! ```
 //!
 //! Invariants:
-//! * one node is named for a group, and another only after a report that answers the logged release, or when the first one's
-//!   last lease is over and so is the time in which its monitors silence what it ran;
-//! * a round makes at most one order for a group;
-//! * equal inputs give equal orders, on every node;
-//! * a planned move that fails ends where it began, and leaves no rule behind.
+//! * A group is assigned to one node. It is reassigned only after a report that acknowledges the
+//!   logged release, or after that node's last lease has expired and its monitors have had time to
+//!   stop everything that it ran.
+//! * A round makes at most one order for each group.
+//! * Equal inputs give equal orders on every node.
+//! * If a planned move fails, the group returns to its original node, and no constraint is left
+//!   behind.
 //!
-//! The planner keeps nothing between two rounds. What has to outlive an owner stands in the database.
+//! The planner keeps no state between rounds. Anything that must outlive an owner is stored in the
+//! database.
 
 mod board;
 mod candidates;
@@ -50,21 +54,22 @@ use crate::database::{Database, Effect, Key};
 use crate::ids::Position;
 use board::Board;
 
-/// One change that the cluster makes by itself: one entry of the log.
+/// A change that the cluster makes automatically, written as one log entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Order {
-    /// The object that it is about, such as `groups/web`.
+    /// The affected object, such as `groups/web`.
     pub about: Key,
-    /// What changes.
+    /// The changes to the database.
     pub effects: Vec<Effect>,
-    /// Which part of the cluster wants it: `failover`, `failback`, `placement`, `migration` or `membership`.
+    /// The component that issued the order: `failover`, `failback`, `placement`, `migration` or
+    /// `membership`.
     pub who: &'static str,
-    /// Why, in a sentence for people.
+    /// The reason, as a human-readable sentence.
     pub reason: String,
 }
 
 impl Order {
-    /// The text that it writes into this field of its object.
+    /// Returns the text that the order writes to `field` of its object.
     fn sets(&self, field: &str) -> Option<&str> {
         self.effects.iter().find_map(|effect| match effect {
             Effect::Set(key, value) if key.below(self.about.as_str()) == Some(field) => {
@@ -74,25 +79,28 @@ impl Order {
         })
     }
 
-    /// The node that it names for a group.
+    /// Returns the node to which this order assigns a group.
     #[must_use]
     pub fn names_node(&self) -> Option<&str> {
         self.sets("node")
     }
 }
 
-/// The orders that are due now. The first is to be written at the position `next`, the others right behind it.
+/// Returns the orders that are due now. They must be written consecutively, starting at position
+/// `next`.
 ///
-/// The database is the newest one, with everything that was written before. What was seen must be as old as the call: an end
-/// that is over stays over only until the node gets another lease.
+/// `database` must include every entry written so far. `seen` must be current at the time of the
+/// call, because a node whose leases have expired is known to be stopped only until it gets another
+/// lease.
 ///
-/// Ask again after each change of either, and now and then for what becomes due by itself: once a second is enough.
+/// Call this again whenever either changes, and periodically for orders that become due over time.
+/// Once a second is enough.
 #[must_use]
 pub fn plan(database: &Database, seen: &Seen, next: Position, clock: Clock) -> Vec<Order> {
     plan_with(Guards::ALL_ON, database, seen, next, clock)
 }
 
-/// The same with these guards: for the test that each is noticed.
+/// Like `plan`, but with the given guards. Used to test that disabling any guard is detected.
 #[must_use]
 pub fn plan_with(
     guards: Guards,
@@ -104,14 +112,16 @@ pub fn plan_with(
     Board::new(database, seen, next, clock, guards).round()
 }
 
-/// The node that the quorum disk is to be handed to now: somebody has moved a group that is on it, and nothing on it runs any
-/// more. `next` is the position of the next entry of the log.
+/// Returns the node to which the quorum disk should be handed now. A hand-over is due when a group
+/// on the disk has been moved and nothing runs on the disk any more. `next` is the position of the
+/// next log entry.
 #[must_use]
 pub fn disk_goes_to(database: &Database, seen: &Seen, next: Position) -> Option<String> {
     disk_goes_to_with(Guards::ALL_ON, database, seen, next)
 }
 
-/// The same with these guards: for the test that each is noticed.
+/// Like `disk_goes_to`, but with the given guards. Used to test that disabling any guard is
+/// detected.
 #[must_use]
 pub fn disk_goes_to_with(
     guards: Guards,

@@ -1,4 +1,4 @@
-//! What the log says of nodes: that one has joined, was lost, has left, or is forgotten.
+//! Log entries which record that a node has joined, was lost, has left, or is removed.
 
 use super::Order;
 use super::board::{Board, Draft};
@@ -6,11 +6,11 @@ use super::candidates::QUARANTINE;
 use crate::views::Node;
 use std::time::Duration;
 
-/// Losses are kept until none of them can count for a quarantine.
+/// How long losses are recorded. Older losses cannot count towards a quarantine.
 const LOSSES_PERIOD: Duration = QUARANTINE.saturating_add(Duration::from_hours(1));
 
 impl Board<'_> {
-    /// The one order that is due for this node, if any.
+    /// Returns the order that is due for this node, if any.
     pub(super) fn order_for_node(&self, node: &Node) -> Option<Order> {
         let name = &node.name;
         let seen = self.seen.nodes.get(name)?;
@@ -41,7 +41,8 @@ impl Board<'_> {
                 if node.leaving {
                     return draft.order(format!("{name} has left"));
                 }
-                // Somebody works on a switch, and that says nothing against the node.
+                // During a cluster-wide hold, such as for work on a switch, a loss does not count
+                // against the node.
                 if self.views.cluster.held_until_ms.is_none() {
                     draft.set("losses", self.and_now(&node.losses, LOSSES_PERIOD));
                 }

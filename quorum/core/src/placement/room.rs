@@ -1,10 +1,11 @@
-//! Memory and processors: a node gets no more than fits. The copy of a migrating guest counts on its target, too.
+//! Memory and processor capacity. A node gets only the groups that fit, and a migrating guest also
+//! counts on its target.
 
 use super::board::Board;
 use super::{Obstacle, Seen};
 use crate::views::{Group, Node, Size, Views, memory_text};
 
-/// What groups may take on this node: what an operator has set, or else what the node has reported.
+/// Returns the node's capacity for groups, as set by an operator or else as reported by the node.
 #[must_use]
 pub fn capacity(seen: &Seen, node: &Node) -> Size {
     let reported = seen.nodes.get(&node.name).map(|seen| seen.size);
@@ -16,19 +17,19 @@ pub fn capacity(seen: &Seen, node: &Node) -> Size {
     }
 }
 
-/// What groups take on this node.
+/// Returns the capacity that groups use on this node.
 #[must_use]
 pub fn taken(views: &Views, node: &str) -> Size {
     views.index.load(node).size
 }
 
-/// Whether the group takes room there already.
+/// Returns whether the group already uses capacity on `node`.
 pub(super) fn takes_room(group: &Group, node: &str) -> bool {
     group.node() == Some(node) || group.copy_on() == Some(node)
 }
 
 impl Board<'_> {
-    /// What is taken there by groups other than this one, orders of this round included.
+    /// Returns the capacity that other groups use on `node`, including this round's orders.
     fn taken_by_others(&self, group: &Group, node: &str) -> Size {
         let taken = self.load(node).size;
         if takes_room(group, node) {
@@ -37,7 +38,8 @@ impl Board<'_> {
         taken
     }
 
-    /// A group is never sent away from its own node for lack of room.
+    /// Returns an obstacle if the group does not fit on `node`. A group is never moved off its
+    /// current node for lack of capacity.
     pub(super) fn room_obstacle(&self, group: &Group, node: &Node) -> Option<Obstacle> {
         if group.size == Size::default() || group.node() == Some(&node.name) {
             return None;
@@ -45,7 +47,7 @@ impl Board<'_> {
         self.lack(group, group.size, node).map(Obstacle::NoRoom)
     }
 
-    /// What the node lacks, if `need` does not fit beside the other groups.
+    /// Describes what the node lacks if `need` does not fit in addition to the other groups.
     pub(super) fn lack(&self, group: &Group, need: Size, node: &Node) -> Option<String> {
         let all = capacity(self.seen, node);
         let free = all.minus(self.taken_by_others(group, &node.name));
@@ -58,7 +60,8 @@ impl Board<'_> {
             .then(|| format!("{free} processors free, and {need} needed"))
     }
 
-    /// How full its memory would be with this group, in millionths. Zero for a group without memory.
+    /// Returns the node's memory utilisation with this group added, in millionths, or zero if the
+    /// group declares no memory.
     pub(super) fn fullness(&self, group: &Group, node: &Node) -> u64 {
         if group.size.memory == 0 {
             return 0;
@@ -67,7 +70,8 @@ impl Board<'_> {
         taken.memory.saturating_mul(1_000_000) / capacity(self.seen, node).memory.max(1)
     }
 
-    /// The paused nodes that a lost group has come from: they take it back when no other node has room.
+    /// Returns the paused nodes from which a lost group was moved. They take the group back if no
+    /// other node has capacity.
     pub(super) fn refuges(&self, group: &Group) -> impl Iterator<Item = &str> {
         let is_lost = group.node().is_some_and(|node| !self.seen.is_member(node));
         let needs_one = is_lost && group.size != Size::default();

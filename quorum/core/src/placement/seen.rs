@@ -1,4 +1,4 @@
-//! What the planner is told beside the database: the owner's book, and what the nodes have reported.
+//! The planner's inputs other than the database: the owner's lease table and the nodes' reports.
 
 use crate::guest::Notice;
 use crate::ids::{Life, Position};
@@ -7,35 +7,39 @@ use crate::views::{Size, Views};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// What the owner has seen. None of it is ever logged; each new owner gathers it anew.
+/// The cluster state as observed by the owner. It is never logged, so each new owner collects it
+/// again.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Seen {
-    /// The node that owns the quorum disk, by name.
+    /// The name of the node that owns the quorum disk.
     pub owner: String,
-    /// The nodes, by name, the owner among them. A node that is missing is not heard, and may run what it ran.
+    /// The nodes by name, including the owner. A node without an entry is unreachable and may still
+    /// run its groups.
     pub nodes: BTreeMap<String, NodeSeen>,
-    /// The groups, by name. Of a group that is missing nothing has been reported.
+    /// The groups by name. A group has no entry if nothing has been reported about it.
     pub groups: BTreeMap<String, GroupSeen>,
-    /// The whole cluster has just started, and its groups still wait for the nodes that they prefer.
+    /// Whether the whole cluster has just started, so that groups still wait for their preferred
+    /// nodes.
     pub cold: bool,
 }
 
-/// What the owner has seen of one node.
+/// The state of one node as observed by the owner.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct NodeSeen {
-    /// The start of its service that is heard, or was heard last.
+    /// The most recently seen incarnation of the node's service.
     pub life: Option<Life>,
-    /// It is a member.
+    /// Whether the node is a member.
     pub member: bool,
-    /// It has been a member for so long, without a break.
+    /// How long the node has been a member without interruption.
     pub up_for: Duration,
-    /// Every lease that it can have is over, and the time in which its monitors silence what they run is over too.
+    /// Whether every lease that the node could hold has expired, and its monitors have had time to
+    /// stop everything that they run.
     pub end_is_over: bool,
-    /// The networks in which nobody reaches it, each with the reason: a missing link, for example.
+    /// The networks on which the node is unreachable, each with a reason such as a missing link.
     pub faults: BTreeMap<String, String>,
-    /// The memory and the processors that it has for groups.
+    /// The memory and processors that the node has available for groups.
     pub size: Size,
-    /// Its version knows neither guests nor sizes.
+    /// Whether the node's version is too old to support guests and sizes.
     pub predates_guests: bool,
 }
 
@@ -54,62 +58,64 @@ impl NodeSeen {
     }
 }
 
-/// What has been reported of one group.
+/// The reported state of one group.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct GroupSeen {
-    /// This assignment is online.
+    /// The assignment that is online.
     pub online: Option<Position>,
-    /// It has been that for so long, without a break.
+    /// How long that assignment has been online without interruption.
     pub online_for: Duration,
-    /// Something of this assignment has yet to start, or to start again.
+    /// The assignment that has resources waiting to start or restart.
     pub pending: Option<Position>,
-    /// This assignment was stopped by a node that had applied its release. A failure is not such a report.
+    /// The assignment that a node stopped after applying its release. A failure does not count as a
+    /// stop.
     pub stopped: Option<Position>,
-    /// This assignment has failed: its resources have used up their restarts.
+    /// The failure of an assignment whose resources have used up their restarts.
     pub failed: Option<FailureSeen>,
-    /// The nodes that say that they cannot run it now, each with its reason: a mount that is left over, for example.
+    /// The nodes that currently cannot run the group, each with a reason such as a leftover mount.
     pub unable: BTreeMap<String, String>,
-    /// The verdicts of the steps of its migrations.
+    /// The verdicts of the group's migration steps.
     pub steps: Vec<StepSeen>,
 }
 
-/// A failure, as its node reports it.
+/// A group's failure as reported by its node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct FailureSeen {
     /// The assignment that has failed.
     pub assignment: Position,
-    /// Which resource, and why.
+    /// A description of which resource failed, and why.
     pub why: String,
-    /// The resource, if it is known by its name.
+    /// The name of the failed resource, if known.
     pub resource: Option<String>,
 }
 
-/// The time of day, for periods of hours. Nothing is ordered by it.
+/// Wall-clock time, used for periods on the order of hours and never for ordering events.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Clock {
     /// Milliseconds since 1970.
     pub wall_ms: u64,
-    /// What a clock on the wall shows, in minutes since midnight: local time, summer time and all.
+    /// Local time in minutes since midnight, including daylight saving time.
     pub minute: u16,
 }
 
 impl Clock {
-    /// The local day of the week, counted from Monday as 0.
+    /// Returns the local day of the week, where Monday is 0.
     ///
-    /// The two fields give the offset from UTC only up to a whole day. It is taken to lie between
-    /// -10:00 and +13:59, so the day is off by one in the zones UTC-11 and UTC+14.
+    /// The two fields determine the UTC offset only modulo one day. The offset is assumed to lie
+    /// between -10:00 and +13:59, so the day is off by one in the zones UTC-11 and UTC+14.
     #[must_use]
     pub fn weekday(self) -> u8 {
         const DAY: u64 = 24 * 60;
         const WEST_MAX: u64 = 10 * 60;
-        // 1 January 1970 was a Thursday; a week is added so that nothing falls below zero.
+        // 1 January 1970 was a Thursday. A week is added to avoid underflow.
         let westmost = self.wall_ms / 60_000 + (3 + 7) * DAY - WEST_MAX;
         let ahead = (u64::from(self.minute) + DAY - westmost % DAY) % DAY;
         u8::try_from((westmost + ahead) / DAY % 7).unwrap_or(0)
     }
 }
 
-/// The groups of which something must have been seen to say how this one stands: itself, and those that it waits for.
+/// Returns the groups whose reports are needed to determine the state of `group`: the group itself
+/// and those that it waits for.
 #[must_use]
 pub fn needed_for(views: &Views, group: &str) -> BTreeSet<String> {
     let before = views.groups.get(group).into_iter();
@@ -118,22 +124,23 @@ pub fn needed_for(views: &Views, group: &str) -> BTreeSet<String> {
 }
 
 impl Seen {
-    /// Is it a member?
+    /// Returns whether `node` is a member.
     #[must_use]
     pub fn is_member(&self, node: &str) -> bool {
         self.nodes.get(node).is_some_and(|seen| seen.member)
     }
 
-    /// Does this member say that something of the group is left over there? It has heard of the release then, and starts the
-    /// group no more. Of any other member nobody can say what it will start next.
+    /// Returns whether `node` is a member that reports leftovers of the group. Such a node has seen
+    /// the release and will not start the group again. There is no such guarantee for any other
+    /// member.
     #[must_use]
     pub fn is_stuck(&self, group: &str, node: &str) -> bool {
         let seen = self.groups.get(group);
         self.is_member(node) && seen.is_some_and(|seen| seen.unable.contains_key(node))
     }
 
-    /// The nodes that report this of the group's guest, each with its text. Lost nodes do not
-    /// count.
+    /// Returns the nodes that report `notice` for the group's guest, each with its text. Lost nodes
+    /// are excluded.
     #[must_use]
     pub fn notices(&self, notice: Notice, group: &str) -> Vec<(&str, &str)> {
         let seen = self.groups.get(&notice.key(group)).into_iter();
@@ -143,7 +150,7 @@ impl Seen {
             .collect()
     }
 
-    /// Can it run nothing any more, whatever it ran?
+    /// Returns whether `node` is guaranteed not to be running anything any more.
     #[must_use]
     pub fn is_over(&self, node: &str) -> bool {
         let over = |seen: &NodeSeen| !seen.member && seen.end_is_over;

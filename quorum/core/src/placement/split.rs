@@ -1,6 +1,6 @@
-//! How a failed network divides the nodes, and which side then has the quorum disk.
+//! Predicts how a network failure partitions the nodes, and which side gets the quorum disk.
 //!
-//! This predicts what the rules in `node/yielding.rs` do. The simulator compares the two.
+//! This models the rules in `node/yielding.rs`. The simulator compares the two.
 
 use super::candidates::{can_work, may_run};
 use super::seen::Seen;
@@ -18,8 +18,8 @@ pub(super) struct Split<'a> {
 }
 
 impl<'a> Split<'a> {
-    /// The nodes that could be the owner afterwards. The first one that reaches enough quorum
-    /// disks will be.
+    /// Returns the candidates for owner after the failure. The first one that reaches enough quorum
+    /// disks wins.
     pub(super) fn owners(&self) -> Vec<&'a Node> {
         let Some(owner) = self.database.views().nodes.get(&self.seen.owner) else {
             return Vec::new();
@@ -35,25 +35,25 @@ impl<'a> Split<'a> {
         better.into_iter().chain([owner]).chain(others).collect()
     }
 
-    /// The members that this owner would not reach.
+    /// Returns the members that `owner` would not reach.
     pub(super) fn lost_by(&self, owner: &Node) -> Vec<&'a Node> {
         self.members()
             .filter(|one| !self.talk(owner, one))
             .collect()
     }
 
-    /// Whether this node would still reach a machine that is no node, such as a witness.
+    /// Returns whether `node` would still reach a machine that is not a node, such as a witness.
     pub(super) fn reaches(&self, node: &Node, machine: &[IpAddr]) -> bool {
         let is_elsewhere = |address: &IpAddr| !self.network.prefix.has(*address);
         !self.is_hit(node) || self.has_link(node) && machine.iter().any(is_elsewhere)
     }
 
-    /// Whether these two nodes would still hear each other.
+    /// Returns whether the two nodes would still reach each other.
     pub(super) fn talk(&self, one: &Node, other: &Node) -> bool {
         if one.name == other.name || !self.is_hit(one) && !self.is_hit(other) {
             return true;
         }
-        // Networks that have no name may be the same.
+        // Unnamed networks may be the same network.
         let others = self.working_networks(other);
         let mut networks = self.working_networks(one).into_iter();
         networks.any(|network| others.contains(&network))
@@ -87,13 +87,13 @@ impl<'a> Split<'a> {
         })
     }
 
-    /// Whether the node loses one of its own addresses.
+    /// Returns whether the node loses one of its own addresses.
     fn is_hit(&self, node: &Node) -> bool {
         self.only.is_none_or(|only| only == node.name)
             && addresses(node).any(|address| self.network.prefix.has(address))
     }
 
-    /// Whether this network would work for the node. `None` stands for those without a name.
+    /// Returns whether `network` would work for the node. `None` means an unnamed network.
     fn works(&self, node: &Node, network: Option<&Network>) -> bool {
         network.is_none_or(|network| {
             let seen = self.seen.nodes.get(&node.name);
@@ -103,8 +103,8 @@ impl<'a> Split<'a> {
         })
     }
 
-    /// Whether any network would lead to the node. Every node is taken to be in the networks that
-    /// are for clients only.
+    /// Returns whether the node would be reachable on any network. Every node is assumed to be on
+    /// the client-only networks.
     fn has_link(&self, node: &Node) -> bool {
         let views = self.database.views();
         let own = addresses(node).map(|address| views.network_of(address));
@@ -114,7 +114,7 @@ impl<'a> Split<'a> {
         networks.any(|network| self.works(node, network))
     }
 
-    /// The networks in which the node would talk to other nodes.
+    /// Returns the networks on which the node could still communicate with other nodes.
     fn working_networks(&self, node: &Node) -> Vec<Option<&'a str>> {
         let views = self.database.views();
         let used = addresses(node).filter(|address| views.serves_cluster(*address));

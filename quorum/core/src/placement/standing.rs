@@ -1,4 +1,4 @@
-//! Why a group is where it is, or is not: what `qctl why` and `qctl status` tell.
+//! Explains a group's state and placement, for `qctl why` and `qctl status`.
 
 use super::board::Board;
 use super::{Clock, Guards, Obstacle, Seen};
@@ -10,64 +10,66 @@ use std::fmt;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[non_exhaustive]
 pub enum Wait {
-    /// This group starts first.
+    /// The named group must start first.
     Group(String),
-    /// The cluster has just started, and this node may still come.
+    /// The cluster has just started, and the named node may still come up.
     Node(String),
-    /// The quorum disk, which the group is on, goes to this node.
+    /// The group is on the quorum disk, which is moving to the named node.
     QuorumDisk(String),
-    /// Somebody has said "hands off".
+    /// An operator has placed a hold.
     Hold,
-    /// No node with a current copy of its data is online. These nodes have one.
+    /// No node with a current copy of the group's data is online. Lists the nodes that have one.
     Copy(Vec<String>),
-    /// Its guest runs on this node, and the cluster has not started it.
+    /// The group's guest runs on the named node, but was not started by the cluster.
     ForeignGuest(String),
 }
 
-/// How a group stands.
+/// The state of a group.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[non_exhaustive]
 pub enum State {
-    /// It runs there.
+    /// The group is running on the named node.
     Online(String),
-    /// It is about to run there.
+    /// The group is starting on the named node.
     Starting(String),
-    /// That node is stopping it.
+    /// The group is stopping on the named node.
     Stopping(String),
-    /// It does not run, as somebody wants.
+    /// The group is stopped on request.
     Stopped,
-    /// It has failed, with the reason.
+    /// The group has failed for the given reason.
     Failed(String),
-    /// It cannot run on that node while this is missing there, and starts again when it is back.
+    /// The node (first field) lacks something that the group needs (second field). The group
+    /// restarts once that is available again.
     Lacks(String, String),
-    /// It waits.
+    /// The group is waiting to start.
     Waiting(Wait),
-    /// That node is lost, and its last lease is not surely over.
+    /// The group's node is lost, and its last lease may not have expired yet.
     LeaseRuns(String),
-    /// That node is lost, and somebody has said "hands off": nobody else gets it.
+    /// The group's node is lost, but a hold prevents failover.
     Held(String),
-    /// It does not run on that node, and somebody has said "hands off": nobody starts it.
+    /// The group is not running on its node, and a hold prevents it from starting.
     LeftAlone(String),
-    /// It is about to be given to that node.
+    /// The group is about to be assigned to the named node.
     Due(String),
-    /// No node can run it.
+    /// No node can run the group.
     Nowhere,
 }
 
-/// How a group stands, and what keeps each other node from it.
+/// A group's state, and which nodes can or cannot run it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Standing {
-    /// How it stands.
+    /// The group's state.
     pub state: State,
-    /// Somebody has said "hands off".
+    /// Whether the group is held.
     pub held: bool,
-    /// The nodes that would take it, the best one first.
+    /// The nodes that could run the group, best first.
     pub choices: Vec<String>,
-    /// The others, each with its reason.
+    /// The nodes that cannot run the group, each with the reason.
     pub obstacles: Vec<(String, Obstacle)>,
 }
 
-/// How this group stands; none when there is no such group, or a value of it is broken.
+/// Returns the group's state and placement options, or `None` if the group does not exist or has an
+/// invalid value.
 #[must_use]
 pub fn standing(database: &Database, seen: &Seen, clock: Clock, group: &str) -> Option<Standing> {
     let board = Board::new(database, seen, database.position(), clock, Guards::ALL_ON);
@@ -85,7 +87,7 @@ pub fn standing(database: &Database, seen: &Seen, clock: Clock, group: &str) -> 
     })
 }
 
-/// The same without the nodes that would take it, for whoever asks again and again.
+/// Like `standing`, but returns only the state. Intended for callers that poll.
 #[must_use]
 pub fn state_of(database: &Database, seen: &Seen, clock: Clock, group: &str) -> Option<State> {
     let board = Board::new(database, seen, database.position(), clock, Guards::ALL_ON);
@@ -93,7 +95,7 @@ pub fn state_of(database: &Database, seen: &Seen, clock: Clock, group: &str) -> 
     Some(board.state(group))
 }
 
-/// Is this group, which a node has, stopping there, or about to?
+/// Returns whether an assigned group is stopping on its node, or is about to.
 #[must_use]
 pub fn leaves(database: &Database, seen: &Seen, clock: Clock, group: &Group) -> bool {
     let mut next = database.position();
@@ -159,7 +161,7 @@ impl Board<'_> {
     }
 }
 
-/// As words that go behind "it waits for".
+/// Formats a phrase that follows "it waits for".
 impl fmt::Display for Wait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -185,7 +187,7 @@ impl fmt::Display for Wait {
     }
 }
 
-/// As words that go behind the group's name.
+/// Formats a phrase that follows the group's name.
 impl fmt::Display for State {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -1,4 +1,5 @@
-//! What a failure does to what is seen, before the planner is asked: a node, a network, the quorum disk.
+//! Applies a hypothetical failure of a node, a network or the quorum disk to the observed state
+//! before the planner runs.
 
 use super::split::Split;
 use super::{FailureSeen, NoQuorum, NodeSeen, Seen, Votes};
@@ -7,7 +8,7 @@ use crate::ids::Position;
 use crate::views::{Group, Network, Views};
 use std::collections::BTreeMap;
 
-/// The node is silent, and all its leases are over.
+/// Marks the node as unreachable, with all its leases expired.
 pub(super) fn node_fails(views: &Views, seen: &mut Seen, next: &mut Position, name: &str) {
     let lost = NodeSeen {
         end_is_over: true,
@@ -16,7 +17,7 @@ pub(super) fn node_fails(views: &Views, seen: &mut Seen, next: &mut Position, na
     seen.nodes.insert(name.to_owned(), lost);
     seen.cold = false;
     if seen.owner == name {
-        // Orphans contend in the order of their numbers.
+        // The surviving members contend in the order of their numbers.
         let heirs = views
             .nodes
             .values()
@@ -27,10 +28,11 @@ pub(super) fn node_fails(views: &Views, seen: &mut Seen, next: &mut Position, na
     }
 }
 
-/// The network fails, for one node or for all. The nodes that the owner then does not hear are lost.
+/// Simulates a network failure for one node or for all. Nodes that the owner can no longer reach
+/// are marked as lost.
 ///
 /// # Errors
-/// If a node is missing, and no side has a quorum.
+/// If a node is missing and no side has a quorum.
 pub(super) fn network_fails(
     (database, votes): (&Database, &Votes),
     seen: &mut Seen,
@@ -64,12 +66,12 @@ pub(super) fn network_fails(
         node_fails(views, seen, next, &node);
     }
     seen.owner = owner;
-    // While all nodes hear each other, groups keep running without a quorum.
+    // While all nodes reach each other, groups keep running without a quorum.
     let is_node_missing = views.nodes.keys().any(|node| !seen.is_member(node));
     lack.filter(|_| is_node_missing).map_or(Ok(()), Err)
 }
 
-/// No client reaches the groups' addresses in this network.
+/// Marks the groups' addresses on this network as unreachable for clients.
 fn addresses_fail(views: &Views, seen: &mut Seen, network: &Network, only: Option<&str>) {
     let is_hit = |node: &str| only.is_none_or(|only| only == node);
     for group in views.groups.values().filter(|group| is_in(group, network)) {
@@ -91,7 +93,7 @@ fn addresses_fail(views: &Views, seen: &mut Seen, network: &Network, only: Optio
     }
 }
 
-/// Has the group an address there?
+/// Returns whether the group has an address on `network`.
 fn is_in(group: &Group, network: &Network) -> bool {
     let addresses = group.resources.values().filter_map(|one| one.address());
     addresses
@@ -99,8 +101,8 @@ fn is_in(group: &Group, network: &Network) -> bool {
         .any(|address| network.prefix.has(address))
 }
 
-/// The quorum disk does not answer. Everything runs on while all nodes hear each other; the groups that would not, each with
-/// the reason.
+/// Returns the groups that would stop running if the quorum disk did not respond, each with the
+/// reason. Other groups continue as long as all nodes reach each other.
 pub(super) fn disk_fails(views: &Views, seen: &Seen) -> BTreeMap<String, String> {
     let mut nodes = views.nodes.values();
     let missing = nodes.find(|node| !seen.is_member(&node.name));

@@ -1,6 +1,8 @@
-//! `with`: a group joins the group that it names, and follows it.
+//! The `with` setting: a group runs on the same node as the group that it names, its leader, and
+//! follows that leader.
 //!
-//! Like `apart` it is a preference. A group that cannot run beside its leader runs elsewhere.
+//! Like `apart`, this is only a preference. A group that cannot run on its leader's node runs
+//! elsewhere.
 
 use super::Order;
 use super::board::{Board, Draft};
@@ -8,7 +10,7 @@ use super::room::takes_room;
 use crate::views::{Assignment, Group, Named, Node};
 
 impl<'a> Board<'a> {
-    /// The groups that it names, and those that name it.
+    /// Returns the groups linked to `group` by `with`, in either direction.
     fn partners(&self, group: &Group) -> Vec<&'a Group> {
         let named = Named::With(group.name.clone());
         let own = group.with.iter().map(String::as_str);
@@ -17,7 +19,8 @@ impl<'a> Board<'a> {
         partners.filter(|other| self.should_run(other)).collect()
     }
 
-    /// How many of its partners would be elsewhere, and whether those would find no room on this node.
+    /// Returns how many of the group's partners would be on other nodes, and whether `node` lacks
+    /// the capacity for them.
     pub(super) fn separation(&self, group: &Group, node: &Node) -> (usize, bool) {
         let mut away = self.partners(group);
         away.retain(|other| self.heads_for(other) != Some(&node.name));
@@ -27,7 +30,7 @@ impl<'a> Board<'a> {
         (away.len(), is_cramped)
     }
 
-    /// The node of its leader, if the group can run there.
+    /// Returns the node of the group's leader, if the group can run there.
     pub(super) fn leaders_node(&self, group: &Group) -> Option<&'a Node> {
         let leader = self.views.groups.get(group.with.first()?)?;
         let there = leader.assignment.as_ref().filter(|one| !one.released)?;
@@ -37,7 +40,7 @@ impl<'a> Board<'a> {
         (is_settled && is_good && self.is_online(leader, there)).then_some(node)
     }
 
-    /// The order that sends it after its leader, if one is due.
+    /// Returns the order that moves the group to its leader's node, if one is due.
     pub(super) fn follow(&self, group: &Group, present: &Assignment) -> Option<Order> {
         let to = self.leaders_node(group)?;
         if to.name == present.node || !self.is_online(group, present) {

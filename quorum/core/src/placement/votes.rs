@@ -18,7 +18,7 @@ use std::net::IpAddr;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Votes {
     set: DiskSet,
-    /// By the disks' world-wide names.
+    /// The hosts of hosted disks, keyed by the disk's world-wide name.
     hosts: BTreeMap<String, Host>,
     /// The members, with what each has reported about the disks.
     members: BTreeMap<String, NodeSeen>,
@@ -35,11 +35,11 @@ struct Host {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct NoQuorum {
-    /// How many disks vote.
+    /// The number of voting disks.
     pub voters: usize,
-    /// How many of them are a majority.
+    /// The number of disks that form a majority.
     pub needed: usize,
-    /// The machines whose disks are lost. A shared disk has its own name here.
+    /// The machines whose disks are lost. A shared disk is listed under its own name.
     pub lost: Vec<String>,
     /// A surviving node, if enough disks work and no survivor reaches them.
     pub unreached_by: Option<String>,
@@ -65,8 +65,8 @@ impl fmt::Display for NoQuorum {
 }
 
 impl Votes {
-    /// The votes of this set. Its disks count as shared, and respond unless the set records
-    /// otherwise.
+    /// Creates the votes for `set`. Its disks are treated as shared, and as responding unless the
+    /// set records otherwise.
     #[must_use]
     pub fn new(set: DiskSet) -> Self {
         Self {
@@ -82,7 +82,7 @@ impl Votes {
         self.members = members.collect();
     }
 
-    /// The name of this disk for people, if it belongs to the set and responds to this node.
+    /// Returns the disk's display name, if the disk belongs to the set and responds to this node.
     #[must_use]
     pub fn name_if_responding(&self, wwid: &str) -> Option<&str> {
         let place = self.set.place(wwid)?;
@@ -105,19 +105,20 @@ impl Votes {
         self.hosts.insert(wwid.to_owned(), host);
     }
 
-    /// Whether a hosted disk responds, or `None` for a shared disk.
+    /// Returns whether a hosted disk responds, or `None` for a shared disk.
     #[must_use]
     pub fn host_responds(&self, wwid: &str) -> Option<bool> {
         self.hosts.get(wwid).map(|host| host.responds)
     }
 
-    /// The missing majority, if it is missing already.
+    /// Returns `Some` if the quorum is already lost.
     #[must_use]
     pub fn now(&self) -> Option<NoQuorum> {
         self.lack(|_| true)
     }
 
-    /// The missing majority, if this machine failed. One of the other members must reach it.
+    /// Returns `Some` if a failure of `machine` would lose the quorum. One of the other members
+    /// must reach a majority of the disks.
     #[must_use]
     pub fn without(&self, machine: &str) -> Option<NoQuorum> {
         let survives = |wwid: &str| {
@@ -139,7 +140,7 @@ impl Votes {
         })
     }
 
-    /// The missing majority, if only those of the responding disks count that pass this test.
+    /// Returns `Some` if the responding disks for which `counts` is true do not form a majority.
     fn lack(&self, counts: impl Fn(&str) -> bool) -> Option<NoQuorum> {
         let responds = |wwid: &str| self.responds(wwid) && counts(wwid);
         if self.set.present.is_empty() || self.set.decides(responds) {
@@ -162,7 +163,7 @@ impl Votes {
         })
     }
 
-    /// The missing majority, if this node were the owner after a network's failure.
+    /// Returns `Some` if `owner` would have no quorum after the network failure.
     pub(super) fn after(&self, split: &Split<'_>, owner: &Node) -> Option<NoQuorum> {
         let nodes = &split.database.views().nodes;
         let reaches = |host: &Host| match nodes.get(&host.machine) {
@@ -176,7 +177,8 @@ impl Votes {
         })
     }
 
-    /// What would come of this: what the planner would do, unless the quorum would be lost.
+    /// Forecasts the outcome of a scenario: either the loss of the quorum, or what the planner
+    /// would do.
     #[must_use]
     pub fn forecast(
         &self,
@@ -216,7 +218,8 @@ mod tests {
     use crate::placement::Gap;
     use crate::views::DiskPlace;
 
-    /// Three members and three shared disks; each of these nodes does not reach these disks.
+    /// Builds three members and three shared disks. `gaps` lists the disks that each node cannot
+    /// reach.
     fn votes(gaps: &[(&str, &[&str])]) -> Votes {
         let place = |name: &str| DiskPlace::new(name.into(), name.into(), None);
         let mut votes = Votes::new(DiskSet::of(["x", "y", "z"].map(place).into()));

@@ -1,4 +1,4 @@
-//! What a group waits for before it starts or stops, though a node could run it.
+//! Conditions that delay a group's start or stop even though a node could run it.
 
 use super::board::Board;
 use super::{Clock, Guard, Guards, Seen, Wait};
@@ -7,7 +7,7 @@ use crate::guest::Notice;
 use crate::views::Group;
 use std::collections::BTreeSet;
 
-/// Those of these groups that must wait for a group of their `after`.
+/// Returns the subset of `groups` that must wait for a group in their `after` list.
 pub(crate) fn waiting_for_order(
     database: &Database,
     seen: &Seen,
@@ -23,7 +23,7 @@ pub(crate) fn waiting_for_order(
 }
 
 impl Board<'_> {
-    /// What this group waits for before it starts.
+    /// Returns what the group must wait for before it starts.
     pub(super) fn waits(&self, group: &Group) -> Option<Wait> {
         if let Some(wait) = self.waits_for_foreign_guest(group) {
             return Some(wait);
@@ -42,22 +42,24 @@ impl Board<'_> {
         self.waits_for_group(group)
     }
 
-    /// The first node on which its guest runs outside the cluster's control.
+    /// Returns the first node on which the group's guest runs outside the cluster's control.
     pub(super) fn waits_for_foreign_guest(&self, group: &Group) -> Option<Wait> {
         group.guests().next()?;
         let nodes = self.seen.notices(Notice::Foreign, &group.name);
         Some(Wait::ForeignGuest(nodes.first()?.0.to_owned()))
     }
 
-    /// The first group of its `after` that is about to be online.
+    /// Returns the first group in the `after` list that is expected to come online.
     pub(super) fn waits_for_group(&self, group: &Group) -> Option<Wait> {
         let first = group.after.iter().find(|name| self.is_on_its_way(name));
         let first = first.filter(|_| self.stands(Guard::StartsAfter));
         first.map(|name| Wait::Group(name.clone()))
     }
 
-    /// The node that people prefer for it, when that may still be starting like the rest of the cluster. Where it last ran is no
-    /// preference: a group that ran on a node which is back starts there again, and any other as soon as it may.
+    /// Returns the group's preferred node if that node may still be booting in a cold start.
+    ///
+    /// The node on which the group last ran is not a preference. If that node is back, the group
+    /// starts there again. Otherwise the group does not wait for it.
     fn expected<'g>(&self, group: &'g Group) -> Option<&'g str> {
         let last = group.node().or(group.last.as_deref());
         if last.is_some_and(|last| self.seen.is_member(last)) {
@@ -65,8 +67,8 @@ impl Board<'_> {
         }
         let name = group.prefer.first()?;
         let node = self.views.nodes.get(name)?;
-        // One that has left was shut down in good order, as most machines of a cluster that starts were. When it is back, that is written
-        // down first.
+        // A node that has left was shut down cleanly, like most nodes before a cold start. Its
+        // return is logged first.
         let seen = self.seen.nodes.get(name);
         let returns = node.leaving && seen.is_some_and(|seen| seen.life != node.life);
         let is_there = self.seen.is_member(name) && !returns;
@@ -74,8 +76,8 @@ impl Board<'_> {
         (self.seen.cold && comes).then_some(name.as_str())
     }
 
-    /// Will this group be online soon, as far as anybody can tell? Nobody waits for one that is stopped on purpose, that has
-    /// failed, or that has nowhere to go.
+    /// Returns whether the group is expected to be online soon. Groups that are stopped on purpose,
+    /// have failed, or have no eligible node are not waited for.
     fn is_on_its_way(&self, name: &str) -> bool {
         let Some(group) = self.views.groups.get(name) else {
             return false;
@@ -98,7 +100,7 @@ impl Board<'_> {
         }
     }
 
-    /// A group that has to stop before this one when the whole cluster stops.
+    /// Returns a group that must stop before `group` when the whole cluster stops.
     pub(super) fn stops_later(&self, group: &Group) -> Option<&str> {
         let mut others = self.views.groups.values();
         let first = others.find(|other| {

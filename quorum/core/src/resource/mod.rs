@@ -1,21 +1,26 @@
-//! What runs on this node: the groups that its copy of the database names it for, for as long as its lease allows.
+//! Runs the groups that the local database replica assigns to this node, for as long as the lease
+//! allows.
 //!
 //! ```text
-//!   copy of the database ─┐                     ┌─ orders to the monitors: start, stop, thaw, end, prolong
-//!   lease ────────────────┼──► Runner ──────────┤
-//!   news of the monitors ─┘                     └─ reports to the owner: volatile, gathered anew by each owner
+//!   database replica ─┐              ┌─ orders to the monitors: start, stop, thaw, end, prolong
+//!   lease ────────────┼──► Runner ───┤
+//!   monitor events ───┘              └─ reports to the owner: volatile, collected by each owner
 //! ```
 //!
-//! A monitor freezes by itself what runs past its lease; nobody has to be asked for that. This machine decides what starts,
-//! what goes on, and what ends.
+//! A monitor automatically freezes anything that runs past its lease. This machine decides what
+//! starts, what continues and what is terminated.
 //!
 //! Invariants:
-//! * a node runs exactly what its copy names it for, and never acts on a command from the network;
-//! * nothing starts and nothing is thawed but under a lease whose own position the copy has applied;
-//! * a group is reported stopped only as the answer to a release that the copy has applied, and only when none of its code
-//!   runs again, and nothing is left of a file system that no disk guards;
-//! * what runs under an assignment that the copy does not know yet is left alone, and not reported;
-//! * what was silenced by force is ended while it is frozen, and while something of it is left its group does not start here.
+//! * A node runs exactly what its replica assigns to it, and never acts on a command from the
+//!   network.
+//! * Nothing is started or thawed except under a lease whose position the replica has applied.
+//! * A group is reported as stopped only in response to a release that the replica has applied, and
+//!   only when none of its code can run again and nothing remains of a file system that no disk
+//!   fences.
+//! * A group that runs under an assignment which the replica does not know yet is left alone and
+//!   not reported.
+//! * A group that was stopped by force is terminated while frozen, and does not start on this node
+//!   while it has leftovers.
 
 mod reports;
 mod restarts;
@@ -31,21 +36,21 @@ use run::{Cause, Run};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-/// What the copy of the database says of the groups that name this node.
+/// The groups that the database replica assigns to this node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Named {
-    /// The position of the copy.
+    /// The position of the replica.
     pub applied: Position,
-    /// The groups.
+    /// The assigned groups, by name.
     pub groups: BTreeMap<String, Assigned>,
     /// The name of this node.
     pub node: String,
-    /// Assignments from before this go on, and neither start nor thaw.
+    /// Assignments older than this position keep running, but are neither started nor thawed.
     pub starts_from: Position,
 }
 
 impl Named {
-    /// The same, with nothing from before this position to be started.
+    /// Sets the position before which assignments are not started.
     #[must_use]
     pub const fn starting_from(mut self, starts_from: Position) -> Self {
         self.starts_from = starts_from;
@@ -53,59 +58,66 @@ impl Named {
     }
 }
 
-/// A group that names this node.
+/// A group that is assigned to this node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Assigned {
     /// The position of the assignment.
     pub assignment: Position,
-    /// It is released: it has to stop here, and the node has to say so.
+    /// Whether the group is released, in which case this node must stop it and report the stop.
     pub released: bool,
-    /// An operator has taken it into his own hands: nothing is started, stopped or restarted.
+    /// Whether an operator has put the group on hold, so that nothing is started, stopped or
+    /// restarted.
     pub held: bool,
-    /// Its resources.
+    /// The group's resources.
     pub resources: BTreeMap<String, Spec>,
 }
 
-/// What is left of a group after its last code has run.
+/// Something that remains of a group after all its code has stopped.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Left {
     what: String,
-    /// No other node may have the group before it is gone.
+    /// Whether the leftover must be gone before another node may run the group.
     bars_others: bool,
 }
 
-/// What this node runs.
+/// The state machine that runs this node's groups.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Runner {
     named: Named,
     runs: BTreeMap<String, Run>,
-    /// None of their code runs again, and something of them is still there: the group does not start here before that is gone.
+    /// Leftovers of assignments whose code can no longer run. A group does not start here until its
+    /// leftovers are gone.
     remains: BTreeMap<(String, Position), Left>,
-    /// This node cannot run these groups, since something is missing here.
+    /// The groups that this node cannot run because it lacks something, each with the reason.
     unfit: BTreeMap<String, String>,
-    /// These groups do not start yet, because they are ordered after others.
+    /// The groups that do not start yet because they are ordered after others.
     held_back: BTreeSet<String>,
-    /// The guests of these groups do not start, because they may run outside the cluster's control.
+    /// The groups whose guests must not start, because they may be running outside the cluster's
+    /// control.
     barred: BTreeSet<String>,
     runs_until: Instant,
     acts_until: Instant,
-    /// Until then the monitors are asked what they run, and nothing starts.
+    /// The deadline for the monitors to report what they run. Nothing starts while this is set.
     asking_until: Option<Instant>,
-    /// What some of them have told by now, and what has become of that since.
+    /// The resources that monitors have reported so far. Later events are queued in
+    /// `deferred_events`.
     heard: Vec<Found>,
     since_heard: Vec<News>,
-    /// A frozen group that no grant decides about is ended after this time.
+    /// How long a group may stay frozen without a grant that resolves it before the group is
+    /// terminated.
     frozen_limit: Duration,
     /// The groups whose reports may have changed.
     moved: BTreeSet<String>,
-    /// Whether things might start when it was last decided what to do. Until that is otherwise, a longer lease changes nothing.
+    /// Whether starts were allowed at the last decision. Until that changes, extending the lease
+    /// has no effect.
     decided: Option<bool>,
     outbox: VecDeque<Order>,
 }
 
 impl Runner {
-    /// A service that has just started: it first asks its monitors what they run ([`Self::found`]). Whatever they have not
-    /// told by `surely_ended` has ended by itself.
+    /// Creates the runner for a service that has just started. The runner first waits for the
+    /// monitors to report what they run ([`Self::found`]). Anything not reported by `surely_ended`
+    /// has terminated on its own.
     #[must_use]
     pub fn new(surely_ended: Instant, frozen_limit: Duration) -> Self {
         Self {
@@ -127,14 +139,16 @@ impl Runner {
         }
     }
 
-    /// Does it still wait for the monitors' answers? Then it starts and reports nothing.
+    /// Returns whether the runner is still waiting for the monitors' replies. Meanwhile it starts
+    /// and reports nothing.
     #[must_use]
     pub const fn is_asking(&self) -> bool {
         self.asking_until.is_some()
     }
 
-    /// One of several monitors has answered, and gets the lease from now on. Another one may hang for so long that what it ran is
-    /// given up; what this one runs is not.
+    /// Handles the reply of one of several monitors, which gets the lease from now on. Its
+    /// resources are kept even if another monitor hangs until that monitor's resources are given
+    /// up.
     pub fn found_some(&mut self, now: Instant, found: Vec<Found>) {
         if self.is_asking() {
             self.heard.extend(found);
@@ -143,8 +157,9 @@ impl Runner {
         }
     }
 
-    /// The last monitor has answered: this is what it has run since before this service started. What comes so late that it was
-    /// given up is ended, unless its group runs here again.
+    /// Handles the last monitor's reply, which lists the resources that were running before this
+    /// service started. Resources that are reported after they were given up are terminated, unless
+    /// their group runs here again.
     pub fn found(&mut self, now: Instant, found: Vec<Found>) {
         if !self.is_asking() {
             let units = found.into_iter().map(|found| found.unit);
@@ -182,21 +197,21 @@ impl Runner {
         }
     }
 
-    /// The copy of the database has moved on.
+    /// Replaces all assignments after the database replica has advanced.
     pub fn named(&mut self, now: Instant, named: Named) {
         let before = std::mem::replace(&mut self.named, named);
         self.moved.extend(before.groups.into_keys());
         self.decide(now);
     }
 
-    /// Was it told last of this node, with nothing from before this position to be started?
+    /// Returns whether the runner was last given this node name and this `starts_from` position.
     #[must_use]
     pub fn goes_by(&self, node: &str, starts_from: Position) -> bool {
         self.named.node == node && self.named.starts_from == starts_from
     }
 
-    /// The copy has moved on, and says something else than before of these groups: what this node has of each, if anything. The
-    /// others are as they were.
+    /// Updates some assignments after the replica has advanced. `changed` has each changed group
+    /// with its assignment to this node, if any. Other groups are unaffected.
     pub fn reassigned(
         &mut self,
         now: Instant,
@@ -219,12 +234,12 @@ impl Runner {
         self.decide_some(now, &groups);
     }
 
-    /// The lease has moved on: what runs may go on until `runs_until`; until `acts_until` things may start and thaw by the
-    /// copy as it is.
+    /// Updates the lease. Running groups may continue until `runs_until`. Groups may be started and
+    /// thawed according to the current replica until `acts_until`.
     pub fn lease(&mut self, now: Instant, runs_until: Instant, acts_until: Instant) {
         if runs_until > self.runs_until {
             self.runs_until = runs_until;
-            // The owner does not book a grant that has no time left.
+            // The owner does not record a grant that has already expired.
             if runs_until > now {
                 self.outbox.push_back(Order::Prolong(runs_until));
             }
@@ -233,7 +248,7 @@ impl Runner {
         self.look(now);
     }
 
-    /// Decides again if time alone has changed anything.
+    /// Decides again if the passage of time has changed anything.
     fn look(&mut self, now: Instant) {
         let is_due = self.next_deadline().is_some_and(|due| now >= due);
         if is_due || self.decided != Some(now < self.acts_until) {
@@ -241,8 +256,9 @@ impl Runner {
         }
     }
 
-    /// This node cannot run these groups, each for its reason: something is missing here. One that runs here goes on all the same, and one
-    /// that has failed for that starts again when it is back.
+    /// Sets the groups that this node cannot run because it lacks something, each with the reason.
+    /// A group that is running here continues. A group that has failed for that reason restarts
+    /// once nothing is missing.
     pub fn unfit(&mut self, now: Instant, groups: BTreeMap<String, String>) {
         let before = std::mem::replace(&mut self.unfit, groups);
         let all = before.keys().chain(self.unfit.keys());
@@ -283,7 +299,8 @@ impl Runner {
         &self.held_back
     }
 
-    /// Nothing may go on here, whatever the copy says: it may never hear that this node was evicted.
+    /// Terminates all groups regardless of the replica, which may never learn that this node was
+    /// evicted.
     pub fn end_all(&mut self) {
         let runs = self.runs.iter().filter(|(_, run)| !run.ending);
         let groups: Vec<String> = runs.map(|(group, _)| group.clone()).collect();
@@ -292,7 +309,7 @@ impl Runner {
         }
     }
 
-    /// A monitor said something.
+    /// Handles an event from a monitor.
     pub fn news(&mut self, now: Instant, news: News) {
         if self.is_asking() {
             return self.since_heard.push(news);
@@ -341,7 +358,8 @@ impl Runner {
             }
             News::Ended(group, assignment) => {
                 let run = self.run_of(&group, assignment);
-                // What was left of a resource can be gone while the others run.
+                // One resource's leftovers can disappear while the other resources are still
+                // running.
                 if run.is_some_and(|run| run.ending) {
                     self.runs.remove(&group);
                 }
@@ -351,7 +369,7 @@ impl Runner {
         self.decide_some(now, &BTreeSet::from([about]));
     }
 
-    /// A deadline has come.
+    /// Handles an expired deadline.
     pub fn tick(&mut self, now: Instant) {
         if self.asking_until.is_some_and(|until| now >= until) {
             self.found(now, Vec::new());
@@ -360,12 +378,12 @@ impl Runner {
         }
     }
 
-    /// What is to be done next; `None` when all is.
+    /// Returns the next order, or `None` if there are no more.
     pub fn poll_output(&mut self) -> Option<Order> {
         self.outbox.pop_front()
     }
 
-    /// When [`Self::tick`] is due, if nothing else comes before.
+    /// Returns when [`Self::tick`] is due if no other input arrives first.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
         let is_held = |run: &Run| {
@@ -390,7 +408,7 @@ impl Runner {
         }
     }
 
-    /// The group stands still, or a part of it does.
+    /// Records that all or part of the group is frozen.
     fn has_frozen(&mut self, now: Instant, group: &str, assignment: Position) {
         if let Some(run) = self.run_of(group, assignment) {
             run.frozen.get_or_insert(now);
@@ -398,7 +416,7 @@ impl Runner {
         }
     }
 
-    /// The group does not run here any more.
+    /// Records that the group no longer runs here but has leftovers.
     fn leave_remains(&mut self, group: &str, what: String) {
         if let Some(run) = self.runs.remove(group) {
             let bars_others = run.bars_others();
@@ -408,7 +426,7 @@ impl Runner {
         }
     }
 
-    /// Brings what runs closer to what the copy says.
+    /// Reconciles all groups with the replica.
     fn decide(&mut self, now: Instant) {
         let all = self.known().into_iter().cloned().collect();
         if !self.is_asking() {
@@ -417,14 +435,14 @@ impl Runner {
         self.decide_some(now, &all);
     }
 
-    /// The same for these groups, since nothing has changed for the others.
+    /// Reconciles only these groups, because nothing has changed for the others.
     fn decide_some(&mut self, now: Instant, groups: &BTreeSet<String>) {
         self.moved.extend(groups.iter().cloned());
         if self.is_asking() {
             return;
         }
         let may_act = now < self.acts_until;
-        // The lease has ended unnoticed, so its return has to be a reason to decide again.
+        // If the lease has expired unnoticed, its renewal must trigger a new decision.
         self.decided = self.decided.filter(|decided| *decided == may_act);
         for group in groups {
             if let Some(run) = self.runs.get_mut(group) {
@@ -465,7 +483,8 @@ impl Runner {
             return;
         }
         let Some(named) = named else {
-            // Another node may be named already: there is no time for good order.
+            // The group may already be assigned to another node, so there is no time for a clean
+            // stop.
             self.end(group);
             return;
         };
@@ -488,7 +507,7 @@ impl Runner {
         }
     }
 
-    /// Ends a group that may not go on here, whole and at once.
+    /// Immediately terminates all of a group that must not continue on this node.
     fn end(&mut self, group: &str) {
         if let Some(run) = self.runs.get_mut(group) {
             run.ending = true;

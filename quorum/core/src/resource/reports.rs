@@ -1,4 +1,4 @@
-//! How the groups are that have anything to do with this node, for the owner and for everybody who asks.
+//! Status reports on the groups that involve this node, for the owner and for clients.
 
 use super::run::Run;
 use super::{Assigned, Left, Runner, State};
@@ -7,57 +7,59 @@ use crate::ids::Position;
 use minicbor::{Decode, Encode};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How a group is on this node, for the owner and for everybody who asks.
+/// The status of a group on this node, as reported to the owner and to clients.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Report {
-    /// Under which assignment.
+    /// The assignment that the report refers to.
     #[n(0)]
     pub assignment: Position,
-    /// As a whole.
+    /// The overall state of the group.
     #[n(1)]
     pub stage: GroupStage,
-    /// Why it cannot stay here, or what is left of it.
+    /// Why the group cannot stay on this node, or a description of its leftovers.
     #[n(2)]
     pub why: Option<String>,
-    /// Its resources.
+    /// The state of each resource.
     #[n(3)]
     pub resources: BTreeMap<String, State>,
-    /// What resources have said last of how far they are.
+    /// The latest status message of each resource.
     #[cbor(n(4), default)]
     pub said: BTreeMap<String, String>,
-    /// It has failed or stopped here, and this node lacks something that it needs. That is no failure of the group.
+    /// What this node lacks that the group needs, if the group has failed or stopped here. This
+    /// does not count as a failure of the group.
     #[cbor(n(5), default)]
     pub lacks: Option<String>,
 }
 
-/// How a group is, as a whole.
+/// The overall state of a group on one node.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub enum GroupStage {
-    /// Something of it has yet to start, or to start again.
+    /// Some resources have yet to start or restart.
     #[n(0)]
     Pending,
-    /// All of it runs.
+    /// All resources are running.
     #[n(1)]
     Online,
-    /// It stops.
+    /// The group is stopping.
     #[n(2)]
     Stopping,
-    /// It has stopped: the answer to the release of this assignment.
+    /// The group has stopped. This acknowledges the release of the assignment.
     #[n(3)]
     Stopped,
-    /// It stands still, since this node has no lease.
+    /// The group is frozen because this node has no lease.
     #[n(4)]
     Frozen,
-    /// It cannot stay on this node: its resources have used up their restarts.
+    /// The group cannot stay on this node because its resources have used up their restarts.
     #[n(5)]
     Failed,
-    /// It cannot start on this node: something of its last life is still there.
+    /// The group cannot start on this node because its previous run has left something behind.
     #[n(6)]
     Unable,
 }
 
 impl Runner {
-    /// Brings these reports, which were [`Self::reports`] the last time, up to date. True when one has changed.
+    /// Updates `reports`, which must hold the previous value of [`Self::reports`]. Returns whether
+    /// any report has changed.
     pub fn bring_up(&mut self, reports: &mut SharedMap<String, Report>) -> bool {
         if self.is_asking() {
             return false;
@@ -77,7 +79,8 @@ impl Runner {
         changed
     }
 
-    /// How every group is that has anything to do with this node; nothing before the monitors were heard.
+    /// Returns a report for every group that involves this node. The map is empty until the
+    /// monitors have replied.
     #[must_use]
     pub fn reports(&self) -> BTreeMap<String, Report> {
         if self.is_asking() {
@@ -88,7 +91,7 @@ impl Runner {
         reports.collect()
     }
 
-    /// The groups that have anything to do with this node.
+    /// Returns the groups that involve this node.
     pub(super) fn known(&self) -> BTreeSet<&String> {
         let remains = self.remains.keys().map(|(group, _)| group);
         let known = self.runs.keys().chain(self.named.groups.keys());
@@ -102,7 +105,7 @@ impl Runner {
             Some(_) => None,
             None => named(),
         };
-        // Whoever looks for a node for one of these has to know it beforehand.
+        // The planner must know about these obstacles before it chooses a node for the group.
         let remains = || {
             let mut remains = self.remains.iter().filter(|((name, _), _)| name == group);
             let ((_, assignment), left) = remains.next()?;
@@ -117,7 +120,8 @@ impl Runner {
         present.or_else(remains).or_else(unfit)
     }
 
-    /// None of the group's code runs here: that answers a release, and explains why a group does not start.
+    /// Builds the report for a group that runs no code here. The report acknowledges a release or
+    /// explains why the group does not start.
     fn report_without_run(&self, group: &str, named: &Assigned) -> Option<Report> {
         let (stage, why) = match self.left_of(group) {
             Some(left) if named.released && left.bars_others => {
@@ -143,7 +147,7 @@ impl Runner {
             .max_by_key(|left| left.bars_others)
     }
 
-    /// Why the group waits on this node, and what people can do about it.
+    /// Explains why a leftover on this node blocks the group, and what the operator can do.
     fn barred(&self, group: &str, what: &str) -> String {
         let node = &self.named.node;
         format!(
@@ -189,7 +193,7 @@ impl Runner {
 }
 
 impl Report {
-    /// None of the group runs here, and none of it can.
+    /// Builds the report for a group that is not running here and cannot run here.
     const fn unable(assignment: Position, why: String) -> Self {
         Self {
             assignment,

@@ -1,15 +1,18 @@
-//! When a resource that has failed starts again on the spot.
+//! Decides when a failed resource is restarted on the same node.
 //!
-//! The first time it does so at once: most programs that have ended can. After that it pauses, since it may need something beyond its
-//! group, such as a database that is starting, and would use up its restarts in a moment. What has never run on this node pauses for
-//! less: another node may be able to run it, and whoever has just made it waits to hear what is wrong.
+//! The first restart is immediate, which works for most programs that have exited. Later restarts
+//! are delayed, because the resource may need something outside its group, such as a database that
+//! is starting, and would otherwise use up its restarts at once. The delays are shorter for a
+//! resource that has never run on this node: another node may be able to run it, and the operator
+//! who has just created it is waiting for the error.
 
 use super::unit::Restart;
 use crate::Instant;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The pauses of what has run here before, one for each failure soon after another.
+/// Restart delays for a resource that has run here before, indexed by the number of recent
+/// failures.
 const PAUSES: [Duration; 4] = [
     Duration::ZERO,
     Duration::from_secs(5),
@@ -17,7 +20,7 @@ const PAUSES: [Duration; 4] = [
     Duration::from_secs(30),
 ];
 
-/// Those of what has not.
+/// Restart delays for a resource that has never run here.
 const FIRST_PAUSES: [Duration; 4] = [
     Duration::ZERO,
     Duration::from_secs(1),
@@ -25,25 +28,25 @@ const FIRST_PAUSES: [Duration; 4] = [
     Duration::from_secs(4),
 ];
 
-/// What was online for this long has run. A program with a mistake in its settings ends sooner.
+/// How long a resource must be online to count as having run. A misconfigured program exits sooner.
 const HAS_RUN_AFTER: Duration = Duration::from_secs(1);
 
-/// A failure this long after the last one is the first again, and what was online for this long can run.
+/// How long a failure counts as recent, and how long a resource must be online to count as stable.
 const SOON: Duration = Duration::from_mins(1);
 
 /// The failures of one resource on this node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Restarts {
-    /// When it was started again, within its policy's period.
+    /// The times of the restarts within the policy's period.
     at: VecDeque<Instant>,
-    /// It starts again no sooner than this.
+    /// The earliest time of the next restart.
     pauses_until: Option<Instant>,
     online_since: Option<Instant>,
     has_run: bool,
 }
 
 impl Restarts {
-    /// Of a resource that ran before this service did.
+    /// Creates the history for a resource that was running before this service started.
     pub(super) fn of_one_that_runs() -> Self {
         Self {
             has_run: true,
@@ -51,7 +54,7 @@ impl Restarts {
         }
     }
 
-    /// The failures are forgotten.
+    /// Forgets all failures.
     pub(super) fn forgive(&mut self) {
         *self = Self {
             online_since: self.online_since,
@@ -63,13 +66,13 @@ impl Restarts {
         self.online_since = Some(now);
     }
 
-    /// Has it been online for so long that it can run here?
+    /// Returns whether the resource has been online long enough to show that it can run here.
     pub(super) fn has_proved_itself(&self, now: Instant) -> bool {
         let online_since = self.online_since;
         online_since.is_some_and(|since| now.saturating_since(since) >= SOON)
     }
 
-    /// It has failed; after which pause may it start again here? None when it may not.
+    /// Records a failure. Returns the delay before the restart, or `None` if no restarts are left.
     pub(super) fn fail(&mut self, now: Instant, policy: Restart) -> Option<Duration> {
         let online_since = self.online_since.take();
         self.has_run |=
@@ -85,7 +88,8 @@ impl Restarts {
         let lately = lately.filter(|at| now.saturating_since(**at) < SOON);
         let pauses = if self.has_run { PAUSES } else { FIRST_PAUSES };
         let pause = pauses[lately.count().min(pauses.len() - 1)];
-        // A pause is no time without a failure: else a long one would outlast the period, and the group would never move.
+        // The delay does not count as time without failure. Otherwise a long delay would outlast
+        // the period, and the group would never move.
         for at in &mut self.at {
             *at = *at + pause;
         }
@@ -98,7 +102,7 @@ impl Restarts {
         self.pauses_until
     }
 
-    /// Has it paused for long enough? Then it may start again.
+    /// Clears the restart delay if it has elapsed.
     pub(super) fn look(&mut self, now: Instant) {
         self.pauses_until = self.pauses_until.filter(|until| *until > now);
     }

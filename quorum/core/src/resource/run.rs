@@ -1,11 +1,13 @@
-//! One group on this node, under one assignment: its resources in the order of their needs.
+//! Runs one group on this node under one assignment, starting and stopping its resources in
+//! dependency order.
 //!
 //! ```text
-//!   start: those whose needs are online, side by side        stop: those that no other one needs any more
-//!   disk ──► address ──► service                              service ──► address ──► disk
+//!   start, in parallel, once all dependencies are online:   disk ──► address ──► service
+//!   stop once no dependent is up:                           service ──► address ──► disk
 //! ```
 //!
-//! Invariant: a resource that is up has all its needs up. So when one fails, those that need it stop before it starts again.
+//! Invariant: if a resource is up, so are all its dependencies. When a resource fails, its
+//! dependents therefore stop before it restarts.
 
 use super::restarts::Restarts;
 use super::unit::{Order, Spec, State, Unit};
@@ -16,51 +18,58 @@ use crate::migration::GUEST;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A link is seen to be gone by the resource that needs it and by whoever looks after this node, in any order and so far apart at the
-/// most.
+/// Longest time between a resource and the node's own checks noticing the same lost link. Either
+/// may notice it first.
 const LACK_SHOWS_WITHIN: Duration = Duration::from_secs(10);
 
 /// Why a resource has failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Cause {
-    /// It may run when it is started again.
+    /// The resource itself failed, and a restart may help.
     Itself,
-    /// It says that it cannot run on this node.
+    /// The resource reports that it cannot run on this node.
     Node,
-    /// Something that its group needs is missing here at present, such as a link.
+    /// This node currently lacks something that the group needs, such as a link.
     Lack,
 }
 
-/// When a resource had to be forced, those that stop after it get this part of their own time: what hangs may be in their way as well,
-/// and the time to wait for that is over. What still works needs far less than it may take. File systems have all of theirs: what they
-/// have yet to write would be lost, and they do not wait for what hangs.
+/// Divisor for the stop timeouts of the remaining resources after one had to be stopped by force.
+///
+/// The same hang may block them too, and it has already been waited for. A healthy resource needs
+/// far less than its timeout. File systems keep their full timeout, because their unwritten data
+/// would be lost and they do not wait for the hung resource.
 const AFTER_FORCE: u32 = 4;
 
-/// One resource.
+/// The runtime state of one resource.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Part {
     spec: Spec,
     state: State,
-    /// The group's database lists it.
+    /// Whether the database lists the resource in its group.
     listed: bool,
-    /// It runs as its spec says. Of one that an earlier service has started only the monitor knows.
+    /// Whether `spec` describes the running resource. If an earlier service started the resource,
+    /// only the monitor knows its spec.
     is_known: bool,
-    /// It has joined its group, or was changed, while that ran, and has yet to prove that it can run.
+    /// Whether the resource was added or changed while its group was running, and has yet to prove
+    /// that it can run.
     is_unproven: bool,
-    /// It has failed so, and that is no reason to stop the services that run beside it, and to try all of them elsewhere.
+    /// Whether the resource failed while unproven. That does not justify stopping the group's other
+    /// services and moving them all.
     stays_failed: bool,
-    /// It stops only to start again, since something that it needs does.
+    /// Whether the resource is stopping only to restart, because a dependency restarts.
     again: bool,
-    /// It was told to stop, and has yet to answer. What it says of an earlier end meanwhile is no answer.
+    /// Whether a stop order is awaiting its reply. A report of an earlier exit does not count as
+    /// that reply.
     told_to_stop: bool,
-    /// Then it is forced.
+    /// The deadline after which the resource is stopped by force.
     stops_by: Option<Instant>,
-    /// It has failed, and is this as soon as nothing of it is left.
+    /// The state that a failed resource enters once it has been cleaned up.
     next: Option<State>,
-    /// When it has failed for good, and whether this node lacked something then. It starts again when that is back.
+    /// When the resource failed permanently. If this node lacked a prerequisite then (`lacked`),
+    /// the resource restarts once that is back.
     failed_at: Instant,
     lacked: bool,
-    /// What it has said last, for people.
+    /// The resource's latest human-readable status message.
     said: Option<String>,
     restarts: Restarts,
 }
@@ -96,17 +105,18 @@ impl Part {
         matches!(self.state, State::Starting | State::Online)
     }
 
-    /// Something of it is here.
+    /// Returns whether the resource is up or has leftovers.
     const fn is_there(&self) -> bool {
         self.is_up() || matches!(self.state, State::Leftover(_))
     }
 
-    /// Nobody lists it any more, and nothing of it is here.
+    /// Returns whether the resource is no longer listed and nothing remains of it.
     const fn is_forgotten(&self) -> bool {
         !self.listed && !self.is_there()
     }
 
-    /// No other node may have the group before this is gone. Of what is not known it may be so.
+    /// Returns whether the resource must be gone before another node may run the group. This is
+    /// assumed if its spec is unknown.
     fn bars(&self) -> bool {
         self.is_there() && (!self.is_known || self.spec.is_unguarded())
     }
@@ -115,19 +125,20 @@ impl Part {
         self.spec.needs.iter().any(|need| need == resource)
     }
 
-    /// It has failed, or is about to have, and its group cannot stay here for that.
+    /// Returns whether the resource's failure, complete or in progress, forces the group off this
+    /// node.
     fn drives_away(&self) -> bool {
         let moves_group = self.spec.restart.moves_group && !self.stays_failed;
         self.listed && self.has_failed() && moves_group
     }
 
-    /// It has failed for good, or is about to have.
+    /// Returns whether the resource has failed permanently, even if cleanup is still in progress.
     fn has_failed(&self) -> bool {
         let has_failed = |state: &State| matches!(state, State::Failed(_));
         has_failed(&self.state) || self.next.as_ref().is_some_and(has_failed)
     }
 
-    /// Its failures are forgotten, and it is tried again.
+    /// Forgets the resource's failures so that it is tried again.
     fn forgive(&mut self) {
         self.restarts.forgive();
         (self.lacked, self.stays_failed) = (false, false);
@@ -148,18 +159,19 @@ pub(super) struct Run {
     pub(super) group: String,
     pub(super) assignment: Position,
     parts: BTreeMap<String, Part>,
-    /// What it has was listed before: what comes now joins it.
+    /// Whether the resources have been set once. Any resource that appears later joins a running
+    /// group.
     is_listed: bool,
     stopping: bool,
-    /// One of those that stop now had to be forced.
+    /// Whether a resource in the current stop sequence had to be stopped by force.
     is_forced: bool,
-    /// Since when it is frozen.
+    /// When the group was frozen.
     pub(super) frozen: Option<Instant>,
-    /// It was told to go on.
+    /// Whether the group was ordered to thaw.
     pub(super) thawing: bool,
-    /// It was told to end at once.
+    /// Whether the group was ordered to terminate immediately.
     pub(super) ending: bool,
-    /// Why it cannot stay here.
+    /// Why the group cannot stay on this node.
     pub(super) failed: Option<String>,
 }
 
@@ -179,7 +191,7 @@ impl Run {
         }
     }
 
-    /// A monitor has run this resource since before this service started.
+    /// Adopts a resource that a monitor was running before this service started.
     pub(super) fn adopt(&mut self, resource: &str, spec: &Spec, state: State) {
         let mut part = Part::new(spec, state);
         part.is_known = false;
@@ -187,13 +199,14 @@ impl Run {
             part.restarts = Restarts::of_one_that_runs();
         }
         if !matches!(part.state, State::Starting | State::Online) {
-            // Nobody knows any more what it stops for. The database tells whether it is wanted.
+            // The reason for the stop is no longer known. The database decides whether the resource
+            // should run.
             part.next = Some(State::Waiting);
         }
         self.parts.insert(resource.to_owned(), part);
     }
 
-    /// What a monitor has run since before this service started is one of these.
+    /// Fills in the specs of adopted resources from `resources`.
     pub(super) fn learn(&mut self, resources: &BTreeMap<String, Spec>) {
         for (name, part) in &mut self.parts {
             if let Some(spec) = resources.get(name).filter(|_| !part.is_known) {
@@ -203,7 +216,8 @@ impl Run {
         }
     }
 
-    /// The database lists these resources now. What has other parameters than before starts again, and so does what needs it.
+    /// Applies the database's current list of resources. A resource whose parameters have changed
+    /// is restarted, along with its dependents.
     pub(super) fn list(&mut self, resources: &BTreeMap<String, Spec>) {
         let mut changed = Vec::new();
         let joins = std::mem::replace(&mut self.is_listed, true);
@@ -245,8 +259,9 @@ impl Run {
         }
     }
 
-    /// Whoever is up without all its needs stops, and waits for them: it has just been given one, or lost one while this service was
-    /// not there. What it needs would not start below it.
+    /// Restarts resources that are up without all their dependencies, because a dependency cannot
+    /// start while its dependent is up. This happens when a dependency has just been added, or was
+    /// lost while this service was down.
     fn restart_those_above_nothing(&mut self) {
         let stands = |need: &String| {
             let needed = self.parts.get(need);
@@ -264,7 +279,8 @@ impl Run {
         }
     }
 
-    /// Nobody starts or stops anything here. What is listed, and was not found when this service started, does not run.
+    /// Records listed resources that were not found at service start as not running. Starts and
+    /// stops nothing.
     pub(super) fn know_missing(&mut self, resources: &BTreeMap<String, Spec>) {
         for (name, spec) in resources {
             let part = self.parts.entry(name.clone());
@@ -272,7 +288,8 @@ impl Run {
         }
     }
 
-    /// This node lacks something that the group needs. What has just failed has failed for that.
+    /// Records that this node lacks something that the group needs, and attributes recent failures
+    /// to that.
     pub(super) fn lacks(&mut self, now: Instant) {
         for part in self.parts.values_mut() {
             let is_recent = now.saturating_since(part.failed_at) < LACK_SHOWS_WITHIN;
@@ -280,26 +297,26 @@ impl Run {
         }
     }
 
-    /// What it lacked is back: whatever has failed for that is tried again.
+    /// Retries the resources that failed because a prerequisite was missing.
     pub(super) fn lacks_nothing(&mut self) {
         let lacked = self.parts.values_mut().filter(|part| part.lacked);
         lacked.for_each(Part::forgive);
     }
 
-    /// When the next pause before a restart is over.
+    /// Returns when the next restart delay ends.
     pub(super) fn pauses_until(&self) -> Option<Instant> {
         let parts = self.parts.values();
         parts.filter_map(|part| part.restarts.pauses_until()).min()
     }
 
-    /// What has waited for long enough may start again.
+    /// Clears the restart delays that have elapsed.
     pub(super) fn end_pauses(&mut self, now: Instant) {
         for part in self.parts.values_mut() {
             part.restarts.look(now);
         }
     }
 
-    /// From now on it stops, in good order.
+    /// Begins a clean stop of the group.
     pub(super) const fn stop(&mut self) {
         self.stopping = true;
     }
@@ -312,13 +329,13 @@ impl Run {
         self.parts.iter().map(|(name, part)| (name, &part.state))
     }
 
-    /// What its resources have said last.
+    /// Returns the latest status message of each resource.
     pub(super) fn said(&self) -> impl Iterator<Item = (&String, &String)> {
         let parts = self.parts.iter();
         parts.filter_map(|(name, part)| Some((name, part.said.as_ref()?)))
     }
 
-    /// How far a resource is, for people.
+    /// Sets a resource's human-readable status message.
     pub(super) fn says(&mut self, resource: &str, text: String) {
         if let Some(part) = self.parts.get_mut(resource) {
             part.said = Some(text).filter(|text| !text.is_empty());
@@ -339,7 +356,7 @@ impl Run {
         part.spec.needs.iter().all(is_online)
     }
 
-    /// What can be done next. With `is_barred` no guest starts.
+    /// Returns the orders that can be issued now. If `is_barred` is set, no guest starts.
     pub(super) fn next_orders(
         &mut self,
         now: Instant,
@@ -385,7 +402,7 @@ impl Run {
             .collect()
     }
 
-    /// Puts a resource into its next state, and says what that takes.
+    /// Moves a resource to `state`, and returns the order that this requires, if any.
     fn order(&mut self, now: Instant, name: &str, state: State) -> Option<Order> {
         let unit = Unit {
             group: self.group.clone(),
@@ -413,7 +430,7 @@ impl Run {
         }
     }
 
-    /// It runs.
+    /// Records that the resource is running.
     pub(super) fn online(&mut self, now: Instant, resource: &str) {
         if let Some(part) = self.parts.get_mut(resource)
             && part.state == State::Starting
@@ -423,7 +440,7 @@ impl Run {
         }
     }
 
-    /// It has stopped, as it was asked to.
+    /// Records that the resource has stopped as ordered.
     pub(super) fn offline(&mut self, now: Instant, resource: &str) {
         if let Some(part) = self.parts.get_mut(resource) {
             part.told_to_stop = false;
@@ -432,7 +449,8 @@ impl Run {
         self.cleared(resource);
     }
 
-    /// Nothing of it is left. Unless its group stops, it starts again when it can: what nobody wants any more is forgotten.
+    /// Records that nothing remains of the resource. It restarts when possible unless its group is
+    /// stopping. A resource that is no longer listed is dropped.
     pub(super) fn cleared(&mut self, resource: &str) {
         let stopping = self.stopping;
         let part = self.parts.get_mut(resource);
@@ -451,7 +469,7 @@ impl Run {
         self.parts.retain(|_, part| !part.is_forgotten());
     }
 
-    /// It was silenced by force, and this is left of it.
+    /// Records that the resource was stopped by force and has left `what` behind.
     pub(super) fn left_over(&mut self, now: Instant, resource: &str, what: String) {
         if let Some(part) = self.parts.get_mut(resource) {
             self.is_forced |= part.stops_by.take().is_some_and(|by| now >= by);
@@ -459,8 +477,11 @@ impl Run {
         }
     }
 
-    /// It has failed: it starts again on the spot, or stays as it is, or the whole group cannot stay here. That begins when
-    /// nothing of it is left. What cannot run on this node is not tried again here, and what lacks something not before that is back.
+    /// Handles a resource's failure. Once the resource has been cleaned up, it restarts locally,
+    /// stays failed, or forces the group off this node.
+    ///
+    /// A resource that cannot run on this node is not retried here. One that lacks a prerequisite
+    /// is retried only when that is back.
     pub(super) fn fail(&mut self, now: Instant, resource: &str, why: String, cause: Cause) {
         let stopping = self.stopping;
         let serves = |(name, part): (&String, &Part)| {
@@ -472,7 +493,7 @@ impl Run {
             return;
         };
         if stopping || part.state == State::Stopping {
-            // What fails while it stops is stopping still.
+            // A resource that fails while stopping still counts as stopping.
             part.state = State::Stopping;
             return;
         }
@@ -515,17 +536,18 @@ impl Run {
         }
     }
 
-    /// Does none of its code run, and never again under this assignment?
+    /// Returns whether all of the group's code has stopped for good under this assignment.
     pub(super) fn is_silent(&self) -> bool {
         !self.parts.values().any(Part::is_up)
     }
 
-    /// Is something of it here that no other node may have at the same time?
+    /// Returns whether this node still has a part of the group that must not exist on two nodes at
+    /// once.
     pub(super) fn bars_others(&self) -> bool {
         self.parts.values().any(Part::bars)
     }
 
-    /// What is left of it after a forced stop: first what keeps it from other nodes.
+    /// Describes a leftover of a forced stop, preferring one that blocks failover.
     pub(super) fn leftover(&self) -> Option<&str> {
         let left = self.parts.values().filter_map(|part| {
             if let State::Leftover(what) = &part.state {
@@ -537,7 +559,8 @@ impl Run {
         left.min().map(|(_, what)| what)
     }
 
-    /// Does all of it run that can? What has failed and stays so is left out, and so is what needs that.
+    /// Returns whether every resource that can run is online. Permanently failed resources and
+    /// their dependents are ignored.
     pub(super) fn is_online(&self) -> bool {
         let mut parts = self.parts.iter();
         parts.all(|(name, part)| {
@@ -545,10 +568,11 @@ impl Run {
         })
     }
 
-    /// Does it wait for nothing that comes by itself? `depth` bounds how far its needs are followed.
+    /// Returns whether the resource cannot come online without intervention. `depth` limits how far
+    /// dependencies are followed.
     fn is_stuck(&self, name: &str, depth: usize) -> bool {
         let Some(part) = self.parts.get(name) else {
-            // Somebody has stopped it alone.
+            // An operator has stopped this resource individually.
             return true;
         };
         let waits = part.state == State::Waiting && depth > 0;

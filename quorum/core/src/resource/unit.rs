@@ -1,4 +1,4 @@
-//! What a node's monitors are asked to do, and what they say.
+//! Orders to a node's monitors, and the events that they report.
 
 use crate::Instant;
 use crate::ids::Position;
@@ -6,43 +6,46 @@ use minicbor::{Decode, Encode};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// One resource of one assignment of its group: an order or an answer about an earlier assignment is never taken for one
-/// about this.
+/// Identifies a resource under one assignment of its group, so that orders and replies for
+/// different assignments are never confused.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Unit {
-    /// The group.
+    /// The group's name.
     pub group: String,
-    /// The position of the assignment that it runs under.
+    /// The position of the assignment under which the resource runs.
     pub assignment: Position,
-    /// The resource.
+    /// The resource's name.
     pub resource: String,
 }
 
-/// What a resource is.
+/// The definition of a resource.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Spec {
-    /// Its type, such as `command`.
+    /// The resource type, such as `command`.
     pub kind: String,
-    /// What the type wants to know.
+    /// The type-specific parameters.
     pub parameters: BTreeMap<String, String>,
-    /// The resources of the group that are online before it starts, and that stop after it.
+    /// The resources of the same group that must be online before this resource starts, and that
+    /// stop after it.
     pub needs: Vec<String>,
-    /// What happens when it fails.
+    /// The restart policy.
     pub restart: Restart,
-    /// How long it may take to start without a sign of progress before it has failed.
+    /// How long a start may show no progress before it counts as failed.
     pub start_within: Duration,
-    /// How long it may take to stop before it is forced.
+    /// How long a stop may take before the resource is stopped by force.
     pub stop_within: Duration,
-    /// How often it is looked at while it runs.
+    /// The health check intervals.
     pub checks: Checks,
-    /// It has a monitor process of its own.
+    /// Whether the resource has a monitor process of its own.
     pub own_monitor: bool,
-    /// Somebody has cleared its failures here: earlier ones do not count.
+    /// The position at which the resource's failures were last cleared. Earlier failures do not
+    /// count.
     pub cleared: Option<Position>,
 }
 
 impl Spec {
-    /// Is it more than what services need: their addresses, disks and volumes?
+    /// Returns whether the resource is a service, as opposed to an address, disk or volume that
+    /// services need.
     #[must_use]
     pub fn is_service(&self) -> bool {
         const NEEDED: [&str; 12] = [
@@ -64,13 +67,15 @@ impl Spec {
         !is_needed && !["address", "filesystem"].contains(&self.kind.as_str())
     }
 
-    /// Does it write what is in memory to a disk when it stops?
+    /// Returns whether the resource is a file system, which flushes cached data to disk when it
+    /// stops.
     #[must_use]
     pub fn is_file_system(&self) -> bool {
         ["filesystem", "ocf:heartbeat:Filesystem"].contains(&self.kind.as_str())
     }
 
-    /// Is it a file system that no disk guards? As long as anything of it is left here, another node that mounts it damages it.
+    /// Returns whether the resource is a file system that no disk fences. While any part of it
+    /// remains on this node, mounting it elsewhere corrupts it.
     #[must_use]
     pub fn is_unguarded(&self) -> bool {
         match self.kind.as_str() {
@@ -84,16 +89,16 @@ impl Spec {
     }
 }
 
-/// How often a resource is looked at while it runs.
+/// The health check intervals of a running resource.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Checks {
-    /// From one quick look to the next.
+    /// The interval between quick checks.
     pub quick: Duration,
-    /// From one thorough look to the next.
+    /// The interval between thorough checks.
     pub thorough: Duration,
 }
 
-/// The original's.
+/// The defaults of the Windows 2000 Cluster Service.
 impl Default for Checks {
     fn default() -> Self {
         Self {
@@ -103,18 +108,19 @@ impl Default for Checks {
     }
 }
 
-/// What happens when a resource fails.
+/// The restart policy of a resource.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Restart {
-    /// So often it is started again on the spot …
+    /// The maximum number of local restarts per period.
     pub times: u32,
-    /// … within this period.
+    /// The period over which restarts are counted.
     pub within: Duration,
-    /// A failure beyond that is one of the whole group, which then moves.
+    /// Whether a failure beyond the limit fails the whole group, which then moves.
     pub moves_group: bool,
 }
 
-/// The original's: three times in fifteen minutes, then the group moves.
+/// The defaults of the Windows 2000 Cluster Service: three restarts in fifteen minutes, then the
+/// group moves.
 impl Default for Restart {
     fn default() -> Self {
         Self {
@@ -125,53 +131,59 @@ impl Default for Restart {
     }
 }
 
-/// What the monitors are asked to do. In order.
+/// An order to the monitors. Orders are carried out in sequence.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Order {
-    /// Everything that runs may go on until this point. Each monitor silences what it runs there by itself.
+    /// Allow all resources to run until this deadline, at which each monitor freezes its resources
+    /// automatically.
     Prolong(Instant),
-    /// Start it. Its group may go on until the point of the last [`Self::Prolong`].
+    /// Start the resource. Its group may run until the deadline of the last [`Self::Prolong`].
     Start(Unit, Box<Spec>),
-    /// Stop it in good order; when its time is over, freeze it, take its addresses away, say [`News::Silent`], and end it.
+    /// Stop the resource cleanly. After the timeout, freeze it, remove its addresses, report
+    /// [`News::Silent`], and terminate it.
     Stop(Unit, Duration),
-    /// Let the frozen group go on.
+    /// Resume the frozen group.
     Thaw(String, Position),
-    /// End the group at once and whole, frozen first: none of its code runs again.
+    /// Freeze the whole group and terminate it immediately, so that none of its code runs again.
     End(String, Position),
 }
 
-/// What the monitors say.
+/// An event from a monitor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum News {
-    /// It runs.
+    /// The resource is running.
     Online(Unit),
-    /// It has stopped, as it was asked to, and left nothing. Each [`Order::Stop`] has this one answer, whatever became of the
-    /// resource before that order came.
+    /// The resource has stopped as ordered and left nothing behind. Every [`Order::Stop`] gets this
+    /// reply once, whatever happened to the resource before the order arrived.
     Offline(Unit),
-    /// It has failed, and by now nothing of it is left.
+    /// A failed resource has been cleaned up completely.
     Cleared(Unit),
-    /// How far it is, for people.
+    /// A human-readable status message from the resource.
     Says(Unit, String),
-    /// It could not start, or stopped by itself, or does not answer its checks. Nothing of it is left.
+    /// The resource could not start, stopped unexpectedly, or does not respond to its checks.
+    /// Nothing remains of it.
     Failed(Unit, String),
-    /// The same, and what is left of it is being taken away: [`Self::Cleared`] or [`Self::Silent`] follows.
+    /// Like `Failed`, but cleanup is still in progress. [`Self::Cleared`] or [`Self::Silent`]
+    /// follows.
     Failing(Unit, String),
-    /// As [`Self::Failing`], and it says that it cannot run on this node at all.
+    /// Like [`Self::Failing`], but the resource reports that it cannot run on this node at all.
     Unfit(Unit, String),
-    /// It was silenced by force: none of its code runs again, and its addresses are gone. Something of it is still there.
+    /// The resource was stopped by force. None of its code runs again and its addresses are
+    /// removed, but it has leftovers.
     Silent(Unit, String),
-    /// Its last grant has ended: the group is frozen, and its addresses are gone.
+    /// The last grant has expired, so the group is frozen and its addresses are removed.
     Frozen(String, Position),
-    /// The group goes on.
+    /// The group has resumed.
     Thawed(String, Position),
-    /// It was told to end: none of its code runs again, and something of it is still there. [`Self::Ended`] follows.
+    /// The group is being terminated as ordered. None of its code runs again, but it still has
+    /// leftovers. [`Self::Ended`] follows.
     Ending(String, Position),
     /// Nothing of the group is left.
     Ended(String, Position),
 }
 
 impl News {
-    /// The group that it is about.
+    /// Returns the name of the affected group.
     #[must_use]
     pub fn group(&self) -> &str {
         match self {
@@ -191,41 +203,41 @@ impl News {
     }
 }
 
-/// What a monitor ran when the service started.
+/// A resource that a monitor was already running when the service started.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Found {
-    /// Which.
+    /// The resource's identity.
     pub unit: Unit,
-    /// What it is.
+    /// The resource's definition.
     pub spec: Spec,
-    /// How it is.
+    /// The resource's state.
     pub state: State,
-    /// Its group is frozen.
+    /// Whether the resource's group is frozen.
     pub frozen: bool,
 }
 
-/// How a resource is.
+/// The state of a resource.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub enum State {
-    /// It waits for those that it needs.
+    /// The resource is waiting for its dependencies.
     #[n(0)]
     Waiting,
-    /// It was told to start.
+    /// The resource was ordered to start.
     #[n(1)]
     Starting,
-    /// It runs.
+    /// The resource is running.
     #[n(2)]
     Online,
-    /// It was told to stop.
+    /// The resource was ordered to stop.
     #[n(3)]
     Stopping,
-    /// It has stopped.
+    /// The resource has stopped.
     #[n(4)]
     Offline,
-    /// It has failed and is not started again here.
+    /// The resource has failed and will not be restarted on this node.
     #[n(5)]
     Failed(#[n(0)] String),
-    /// It was silenced by force, and this is left of it.
+    /// The resource was stopped by force. The text describes what it has left behind.
     #[n(6)]
     Leftover(#[n(0)] String),
 }

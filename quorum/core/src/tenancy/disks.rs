@@ -1,15 +1,17 @@
-//! Which disk a node takes for the quorum disk.
+//! Decides which disk a node uses as the quorum disk.
 //!
 //! ```text
-//!   the database names another one, or the log of this one does ──► looked for ──► used
-//!   the owner wants another one ──► looked for ──► taken beside this one ──► [`Moving`] ──► used
+//!   the database or the current disk's log names another disk ──► find it ──► use it
+//!   the owner wants another disk ──► find it ──► take it as well ──► [`Moving`] ──► use it
 //! ```
 //!
-//! The last record of a disk's log may say that the cluster has gone to another one. A node that knows nothing of the wish for that
-//! reads the log before it takes itself for the owner: there may be one elsewhere.
+//! The last record of a disk's log may say that the cluster has moved to another disk. A node that
+//! cannot rule out such a move reads the log before it considers itself the owner, because the
+//! other disk may have an owner.
 //!
-//! A driver passes on what the node wants of the disk, and what the disk, its log and time bring; then it carries out what is left
-//! here, in that order. It has an arbiter for the present disk and, on the way to another one, a second one for that.
+//! A driver passes in the node's disk orders, the events of the disk and its log, and the time. It
+//! then carries out the outputs in sequence. The driver runs one arbiter for the current disk and,
+//! during a move, a second one for the next disk.
 
 use super::moving::{self, Moving};
 use crate::Instant;
@@ -21,183 +23,184 @@ use crate::views::{Cluster, DiskPlace};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// A disk that is not found is looked for again after this.
+/// Interval between searches for a missing disk.
 const LOOK_AGAIN: Duration = Duration::from_secs(3);
 
-/// So long after it was granted no lease runs any more. Whoever acts then does so by an owner of the present disk, whose log has
-/// everything.
+/// Upper bound on the duration of any lease. A node that may still act this long after a move has
+/// its lease from an owner of the current disk, whose log is complete.
 const NO_LEASE_RUNS: Duration = Duration::from_mins(1);
 
-/// What the node knows when something happens.
+/// The node's state at the time of an input.
 #[derive(Clone, Copy, Debug)]
 pub struct Sight<'a> {
-    /// The time.
+    /// The current time.
     pub at: Instant,
-    /// What the node is.
+    /// The node's role.
     pub role: Role,
-    /// It may start groups, and answer reads.
+    /// Whether the node may start groups and serve reads.
     pub acts: bool,
-    /// Its copy of the database.
+    /// The node's database replica.
     pub copy: &'a Database,
-    /// What that says of the cluster.
+    /// The cluster settings in that replica.
     pub cluster: &'a Cluster,
 }
 
-/// What a driver tells.
+/// An input from the driver.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Input {
-    /// Time has passed, or something that this machine is not told of has happened.
+    /// Time has passed, or something has changed for which there is no specific input.
     Tick,
-    /// The node wants to stand in line at the disk.
+    /// The node wants to register with the disk without taking it.
     StandInLine,
-    /// It wants to contend for it.
+    /// The node wants to contend for the disk.
     Contend,
-    /// It does not any more.
+    /// The node no longer wants the disk.
     Withdraw,
-    /// It wants the log.
+    /// The node requests the log.
     Claim,
-    /// The present disk refuses everybody else.
+    /// This node holds the current disk, which refuses all other nodes.
     Held,
-    /// A clean round on it was sent then.
+    /// A clean round was sent to the current disk at this time.
     Proved(Instant),
-    /// Its term is over, or there was none.
+    /// The term on the current disk has ended, or never began.
     Over,
-    /// Its log is claimed, and was read.
+    /// The current disk's log has been claimed and read.
     Opened {
         /// The world-wide name of the disk.
         wwid: String,
-        /// What is in the log.
+        /// The log's contents.
         log: Box<Database>,
-        /// So often it has been claimed.
+        /// The number of times that the log has been claimed.
         claims: u64,
     },
-    /// The log takes nothing more from this handle, or could not be claimed.
+    /// The log accepts nothing more from this handle, or could not be claimed.
     LogEnded {
-        /// Why.
+        /// The reason.
         why: String,
         /// When the last clean round was sent.
         last_proof: Instant,
     },
-    /// This is about to be written to it.
+    /// A record is about to be written to the log.
     Writes {
-        /// Its position.
+        /// The record's position.
         position: Position,
-        /// The disk to which the cluster goes with it.
+        /// The disk to which the record moves the cluster, if any.
         moves_to: Option<String>,
     },
-    /// It has everything up to there.
+    /// The log is durable up to this position.
     Durable(Position),
-    /// What was [asked for](Output::Ask) with this number is everywhere.
+    /// The [request](Output::Ask) with this number has been applied on every node.
     Everywhere(u64),
-    /// This disk was looked for.
+    /// The search for this disk has finished. The flag says whether it was found.
     Found(DiskPlace, bool),
-    /// The same of the disk that is wanted.
+    /// Like `Found`, but for the next disk.
     NextFound(DiskPlace, bool),
-    /// The next disk refuses everybody else.
+    /// This node holds the next disk, which refuses all other nodes.
     NextHeld,
-    /// Whatever it cannot fence may start.
+    /// This node owns the next disk, so work that the disk cannot fence may start.
     NextOwned,
-    /// The next disk is not this node's any more.
+    /// This node no longer holds the next disk.
     NextLost,
 }
 
-/// What is to be done, in this order.
+/// An action for the driver. Outputs are carried out in sequence.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Output {
-    /// Stand in line at the present disk.
+    /// Register with the current disk without taking it.
     StandInLine,
-    /// Contend for it.
+    /// Contend for the current disk.
     Contend,
-    /// Contend no more, or give it back.
+    /// Stop contending, or release the current disk.
     Withdraw,
-    /// Tell the node that it has the disk.
+    /// Notify the node that it holds the disk.
     TellHeld,
-    /// Tell the node that it does not have it.
+    /// Notify the node that it does not hold the disk.
     TellLost,
-    /// Claim the log, with what [`Disks::brought`] gives.
+    /// Claim the log, carrying over the state from [`Disks::brought`].
     ClaimLog,
-    /// Close it.
+    /// Close the log.
     CloseLog,
-    /// Give the node what is in it, and how often it was claimed.
+    /// Pass the log's contents and its claim count to the node.
     Open(Box<Database>, u64),
-    /// Tell the node that it has ended, and why.
+    /// Notify the node that the log has ended for this reason.
     EndLog(String),
-    /// Show the node what a log says that counts no more.
+    /// Show the node the contents of a log that is no longer authoritative.
     Show(Box<Database>),
-    /// Look for this disk.
+    /// Search for this disk.
     Find(DiskPlace),
-    /// Look for the disk that is wanted.
+    /// Search for the next disk.
     FindNext(DiskPlace),
-    /// Contend for the disk that is wanted, beside the present one.
+    /// Contend for the next disk while keeping the current one.
     TakeNext(DiskPlace),
-    /// Give that one back.
+    /// Release the next disk.
     LeaveNext,
-    /// This is the present disk from now on, with an arbiter of its own. The one before is given back.
+    /// Make this the current disk, with a new arbiter, and release the previous disk.
     Use(DiskPlace),
-    /// The same with the arbiter that has taken it already. Tell the node that it has the disk if that is proved, and else that
-    /// it does not.
+    /// Like `Use`, but keep the arbiter that has already taken the disk. Notify the node that it
+    /// holds the disk if there is a valid proof, and otherwise that it does not.
     UseNext(DiskPlace),
-    /// From now on this node begins at the present disk when it starts.
+    /// Persist the current disk as the one that this node opens at startup.
     KeepSeat,
-    /// Have the owner judge this.
+    /// Submit a change to the owner for validation.
     Ask {
-        /// By which [`Input::Everywhere`] names it.
+        /// The number that identifies the request in [`Input::Everywhere`].
         number: u64,
         /// The change.
         verb: Verb,
-        /// This node waits until it is everywhere.
+        /// Whether to wait until the change is applied on every node.
         everywhere: bool,
     },
 }
 
-/// The log is read before the node hears that it holds the disk.
+/// The state of a log read that must finish before the node is notified that it holds the disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum ReadsFirst {
-    /// It is under way.
+    /// The read is in progress.
     Reading,
-    /// It has failed: once more after a later proof than this.
+    /// The read has failed, and is retried after a proof newer than this.
     Again(Instant),
-    /// This is in it, and the node is about to ask for it.
+    /// The log's contents and claim count, which the node is about to request.
     Read(Box<Database>, u64),
 }
 
-/// The disk that the cluster is about to go to.
+/// The disk to which the cluster is about to move.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Next {
     place: DiskPlace,
-    /// The change that wants it.
+    /// The position of the change that requested the move.
     since: Position,
-    /// Somebody contends for it.
+    /// Whether an arbiter contends for the disk.
     taken: bool,
-    /// It refuses everybody else.
+    /// Whether this node holds the disk.
     held: bool,
     looks: bool,
     look_at: Instant,
-    /// By this number this node hears that all know of the wish.
+    /// The number of the request whose completion shows that all nodes know about the move.
     announced: Option<u64>,
 }
 
-/// The disks that a node has to do with.
+/// Tracks a node's current quorum disk and any move to another one.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Disks {
-    /// The present one, if the cluster has come to it from another one.
+    /// The current disk's world-wide name, if the cluster has moved to it from another disk.
     present: Option<String>,
-    /// The node wants to contend.
+    /// Whether the node wants to contend.
     wants: bool,
     reads_first: Option<ReadsFirst>,
-    /// Another disk counts, as the log of this one says, and that log.
+    /// The successor disk that the current disk's log names, and the contents of that log.
     left: Option<(DiskPlace, Box<Database>)>,
-    /// That log, for whoever holds the disk that counts and finds it empty.
+    /// The previous disk's log, kept in case this node takes the new disk and finds it empty.
     brings: Option<Box<Database>>,
-    /// The seat does not name the present disk yet, to which this node went then.
+    /// When this node switched to the current disk, if the seat does not name that disk yet.
     unwritten_since: Option<Instant>,
-    /// The disk that counts is being looked for.
+    /// Whether a search for the new quorum disk is in progress.
     looks: bool,
     look_at: Instant,
     moving: Moving,
-    /// The record that takes the cluster elsewhere, from when it was given to the log until that has it.
+    /// The position of the record that moves the cluster to another disk, from its submission until
+    /// it is durable.
     mark: Option<Position>,
     next: Option<Next>,
     asked: u64,
@@ -205,7 +208,8 @@ pub struct Disks {
 }
 
 impl Disks {
-    /// Those of a service that has just started, at the disk of its seat: none, unless the cluster has come to that from another one.
+    /// Creates the state for a service that has just started. `present` names the disk in its seat
+    /// if the cluster has moved there from another disk, and is otherwise `None`.
     #[must_use]
     pub fn new(present: Option<String>) -> Self {
         Self {
@@ -214,19 +218,22 @@ impl Disks {
         }
     }
 
-    /// What is to be done next; none when all is.
+    /// Returns the next output, or `None` if there are no more.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// Is this node still at a disk that counts no more? What is left to happen there means nothing.
+    /// Returns whether this node still uses a disk that the cluster has left. Further events from
+    /// that disk are meaningless.
     #[must_use]
     pub fn has_left(&self, sight: &Sight<'_>) -> bool {
-        // Whoever has written that the cluster goes elsewhere is at the present disk until it knows that this is so.
+        // The node that wrote the move record stays on the current disk until it knows that the
+        // record is durable.
         self.left.is_some() || self.elsewhere(sight).is_some() && self.moving.proofs_count()
     }
 
-    /// The disk that this node's copy names, if it is not there. A log that has led it here knows better than an older copy.
+    /// Returns the disk that the replica names, if this node does not use it. The log that led to
+    /// the current disk overrides an older replica.
     fn elsewhere<'a>(&self, sight: &Sight<'a>) -> Option<&'a DiskPlace> {
         let came_to = sight.cluster.came_to.as_ref();
         let place = came_to.filter(|place| self.present.as_ref() != Some(&place.wwid))?;
@@ -235,25 +242,27 @@ impl Disks {
             .then_some(place)
     }
 
-    /// What a proof on the present disk is worth, after this one that the node was told.
+    /// Returns the proof to report for a round on the current disk, if any. `before` is the last
+    /// proof reported to the node.
     #[must_use]
     pub fn counted(&self, proof: Instant, before: Instant) -> Option<Instant> {
         if self.moving.proofs_count() {
             Some(proof)
         } else {
-            // The log may be read again under it, and nothing else.
+            // Repeating the old proof allows the log to be read again, and nothing else.
             self.moving.is_doubtful().then_some(before)
         }
     }
 
-    /// What this node brings to a disk that may never have been the quorum disk, or was none for a while.
+    /// Returns the state to carry over to a disk that may never have been the quorum disk, or has
+    /// not been for a while.
     #[must_use]
     pub fn brought<'a>(&'a self, sight: &Sight<'a>) -> Option<&'a Database> {
         let came_to = sight.cluster.came_to.as_ref();
         let is_new = came_to.is_some_and(|place| self.present.as_ref() == Some(&place.wwid));
         let read = self.brings.as_deref();
         let copy = Some(sight.copy).filter(|copy| is_new && copy.is_sound());
-        // What a log gives is right, whatever this node has in memory.
+        // A log's contents are trusted over this node's memory.
         let is_older =
             |read: &&Database| copy.is_some_and(|copy| copy.position() > read.position());
         read.filter(|read| !is_older(read)).or(copy)
@@ -263,7 +272,7 @@ impl Disks {
         self.outputs.push_back(output);
     }
 
-    /// Something has happened.
+    /// Handles an input.
     pub fn handle(&mut self, sight: &Sight<'_>, input: Input) {
         match input {
             Input::Tick => {
@@ -305,7 +314,7 @@ impl Disks {
             }
             Input::Over => {
                 (self.reads_first, self.mark) = (None, None);
-                // The node closes only a log of which it has heard.
+                // The node closes only a log that was reported to it.
                 self.push(Output::CloseLog);
                 self.moved(sight, moving::Input::Over);
             }
@@ -319,7 +328,7 @@ impl Disks {
                 }
             }
             Input::Writes { position, moves_to } => {
-                // It may be a mark that was asked for in an earlier attempt.
+                // This may be a mark that was requested in an earlier attempt.
                 if moves_to.is_some() && moves_to != self.present {
                     self.mark = Some(position);
                     self.moved(sight, moving::Input::Written);
@@ -347,11 +356,11 @@ impl Disks {
         }
     }
 
-    /// The disk refuses everybody else. Whoever has acted as a member up to now knows whether the cluster is about to go to another
-    /// disk. Anybody else reads first what the log says of that.
+    /// Handles taking the current disk. A node that has been an active member until now knows
+    /// whether a move to another disk is pending. Any other node reads the log first to find out.
     fn held(&mut self, sight: &Sight<'_>) {
         if !self.moving.proofs_count() {
-            // The log says whether the disk counts at all.
+            // Only the log shows whether this is still the quorum disk.
             self.moved(sight, moving::Input::LogEnded);
             return self.push(Output::EndLog("the disk was taken again".into()));
         }
@@ -382,7 +391,8 @@ impl Disks {
         if (self.present.is_some() || has_had_an_owner(sight.copy))
             && log.position() == Position::START
         {
-            // Whoever knows what was on the disk before has not come yet, and without that nobody goes on here.
+            // The log is empty, so the cluster cannot continue here until a node brings the earlier
+            // state.
             return self.give_up();
         }
         self.brings = None;
@@ -401,7 +411,7 @@ impl Disks {
         self.push(Output::TellLost);
     }
 
-    /// The present disk counts no more.
+    /// Leaves the current disk, which is no longer the quorum disk.
     fn leave(&mut self, sight: &Sight<'_>, place: DiskPlace, log: Box<Database>) {
         self.reads_first = None;
         self.push(Output::CloseLog);
@@ -413,13 +423,13 @@ impl Disks {
         self.left = Some((place, log));
     }
 
-    /// Looks for the disk that counts, if this node does not use it yet.
+    /// Searches for the quorum disk if this node does not use it yet.
     fn mind(&mut self, sight: &Sight<'_>) {
         let left = self.left.as_ref().map(|(place, _)| place);
         let Some(place) = left.or(self.elsewhere(sight)).cloned() else {
             return;
         };
-        // An owner on its way hears when the mark is durable.
+        // An owner that is moving the cluster is notified when the mark is durable.
         let is_going = self.next.is_some() && self.left.is_none();
         if self.looks || is_going || sight.at < self.look_at {
             return;
@@ -452,8 +462,8 @@ impl Disks {
         }
     }
 
-    /// From now on this is the quorum disk here. The seat names it when its log surely has everything: until then that of the disk
-    /// before leads to it.
+    /// Makes `place` this node's quorum disk. The seat is updated only once the new log is known to
+    /// be complete. Until then, the previous disk's log points to the new disk.
     fn uses(&mut self, sight: &Sight<'_>, place: DiskPlace) {
         self.reads_first = None;
         self.unwritten_since = Some(sight.at);
@@ -465,7 +475,7 @@ impl Disks {
 
     // ----------------------------------------------------------- another disk
 
-    /// Looks what the database wants.
+    /// Starts, continues or cancels the move that the database requests.
     fn mind_next(&mut self, sight: &Sight<'_>) {
         let orders = sight.role == Role::Owner { ordering: true };
         let cluster = sight.cluster;
@@ -499,7 +509,8 @@ impl Disks {
     }
 
     fn next_found(&mut self, sight: &Sight<'_>, place: &DiskPlace, is_there: bool) {
-        // A search from an earlier term may end beside this term's. A second arbiter would keep the disk from the first.
+        // A search from an earlier term may finish in addition to this term's. A second arbiter
+        // would keep the disk from the first.
         let next = self.next.as_mut();
         let Some(next) = next.filter(|next| next.place == *place && !next.taken) else {
             return;
@@ -523,14 +534,15 @@ impl Disks {
         number
     }
 
-    /// Something has happened on the way.
+    /// Passes an input to the move state machine, and handles its outputs.
     fn moved(&mut self, sight: &Sight<'_>, input: moving::Input) {
         self.moving.handle(input);
         while let Some(output) = self.moving.poll_output() {
             match output {
                 moving::Output::Announce => {
-                    // Whoever knows a later record knows the wish. To ask for the wish once more would bring it back when somebody
-                    // has taken it back meanwhile.
+                    // An empty change is enough, because a node that has a later record also has
+                    // the move request. Repeating the request would revive it if it has been
+                    // withdrawn meanwhile.
                     let entries = Vec::new();
                     let number = self.ask(Verb::SetConfig { entries }, true);
                     if let Some(next) = &mut self.next {
@@ -551,14 +563,14 @@ impl Disks {
                         self.push(Output::LeaveNext);
                     }
                 }
-                // It is looked for, and then contended for, as long as it is wanted.
+                // `poll_next_disk` finds the disk and contends for it as long as it is wanted.
                 moving::Output::Take => {}
             }
         }
     }
 
-    /// The mark is durable. What went wrong in the memory of this node would come along to the other disk. So it reads the log once
-    /// more, which is right.
+    /// Handles the mark becoming durable. A replica that is corrupt in memory must not be carried
+    /// over to the new disk, so in that case the node reads the log again.
     fn marked(&mut self, sight: &Sight<'_>) {
         if sight.copy.is_sound() {
             return self.moved(sight, moving::Input::Durable);
@@ -574,8 +586,9 @@ impl Disks {
         }
     }
 
-    /// The other disk counts. What this node holds there already is the next proof; else it contends there like any other. It begins
-    /// that anew: a challenge from before the mark knows nothing of what was granted on the disk before since then.
+    /// Switches to the new quorum disk. If this node already holds it, that gives the next proof.
+    /// Otherwise the node contends like any other, with a new challenge, because a challenge from
+    /// before the mark does not account for leases granted on the previous disk since then.
     fn go(&mut self, sight: &Sight<'_>) {
         match self.next.take() {
             Some(next) if next.held => {
@@ -592,25 +605,28 @@ impl Disks {
     }
 }
 
-/// Has a log had this copy's history, and may other nodes have gone on from there? Then an empty log was wiped, and says nothing of
-/// what the cluster has done since: it may have other disks by now. The history of a creation or a recovery has one epoch.
+/// Returns whether a log has contained this replica's history, so that other nodes may have
+/// continued from it. If so, an empty log was wiped and says nothing about the cluster, which may
+/// use other disks by now. The history of a newly created or recovered cluster has only one epoch.
 pub(super) fn has_had_an_owner(copy: &Database) -> bool {
     copy.epochs().len() > 1 && copy.views().nodes.len() > 1
 }
 
-/// The disk that counts, when that is not the one whose log this is.
+/// Returns the quorum disk that `log` names, if it differs from `own`, the disk that has the log.
 fn named_by(log: &Database, own: &str) -> Option<DiskPlace> {
     let place = Cluster::of(log).ok()?.came_to?;
     (place.wwid != own).then_some(place)
 }
 
-/// Does the cluster go to another disk with this transaction on the log of the disk `own`? Nothing may follow it there.
+/// Returns whether this transaction in the log of disk `own` moves the cluster to another disk. No
+/// record may follow it in that log.
 #[must_use]
 pub fn ends_log(own: &str, transaction: &Transaction) -> bool {
     transaction.moves_to_disk().is_some_and(|to| to != own)
 }
 
-/// Does what a node brings belong into this log? Only as long as that does not name the disk as the quorum disk.
+/// Returns whether the carried-over state must be written to `log`. This is the case only while the
+/// log does not name its disk as the quorum disk.
 #[must_use]
 pub fn is_missing_in(log: &Database, brought: &Database) -> bool {
     let names = |database: &Database| database.get("cluster/disk").cloned();

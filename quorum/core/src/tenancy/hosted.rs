@@ -1,53 +1,54 @@
-//! Which hosted disks vote, and which are spares. Nodes and witnesses host them, and the owner applies the choice.
+//! Which hosted disks vote, and which are spares. Nodes and witnesses host them, and the owner
+//! applies the choice.
 //!
 //! | machines with a disk | the set |
 //! |---|---|
 //! | one or two | the disk of one node, because a set of two would fail twice as often |
 //! | three or more | three disks, witnesses first; five if an operator has chosen five |
 //!
-//! A voting disk that does not respond is not replaced here: the owner gives it time to return before a spare takes
-//! its place.
+//! A voting disk that does not respond is not replaced here: the owner gives it time to return
+//! before a spare takes its place.
 
 use super::custody::{Guard, Guards};
 use crate::change::Verb;
 use crate::views::{Cluster, DiskPlace, DiskSet};
 use std::cmp::Reverse;
 
-/// More spares add nothing, and the owner writes the log to each.
+/// Maximum number of hosted spares. More would add nothing, and the owner writes the log to each.
 const SPARES_MAX: usize = 2;
 
 /// A node or a witness.
 #[derive(Clone, Debug)]
 pub struct Host {
-    /// The disk that it hosts.
+    /// The hosted disk.
     pub disk: DiskPlace,
-    /// It is no node.
+    /// Whether the host is a witness rather than a node.
     pub is_witness: bool,
-    /// Its disk answered the last probe.
+    /// Whether the disk responded to the last probe.
     pub responds: bool,
-    /// It is paused or leaving, so its machine may be switched off soon.
+    /// Whether the host is paused or leaving, and so may be switched off soon.
     pub is_stopping: bool,
 }
 
 /// Disks that vote, and spares.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Layout {
-    /// They vote.
+    /// The voting disks.
     pub disks: Vec<DiskPlace>,
-    /// The owner keeps them current.
+    /// The spares, which the owner keeps current.
     pub spares: Vec<DiskPlace>,
 }
 
-/// Whether a disk is hosted, as opposed to shared.
+/// A predicate that returns whether a disk is hosted, as opposed to shared.
 pub type IsHosted = fn(&DiskPlace) -> bool;
 
-/// The choice that one copy of the database records, and what follows from it.
+/// The disk layout that a database replica records, from which the next layout is chosen.
 #[derive(Clone, Debug)]
 pub struct Choice {
     layout: Layout,
-    /// The disks that a change leads to.
+    /// The target disks of a pending change.
     coming: Vec<DiskPlace>,
-    /// A change is wanted that waits for a disk which does not respond.
+    /// Whether a requested change is waiting for an unresponsive disk.
     is_stalled: bool,
     /// The world-wide names of the disks to which the owner cannot write.
     silent: Vec<String>,
@@ -56,12 +57,14 @@ pub struct Choice {
 }
 
 impl Choice {
-    /// `first` is the disk on which the cluster was created. The database does not record how that one is called.
+    /// Reads the layout from `cluster`. `first` is the disk on which the cluster was created, whose
+    /// name the database does not record.
     #[must_use]
     pub fn of(cluster: &Cluster, first: DiskPlace, is_hosted: IsHosted) -> Self {
         let single = || DiskSet::of(vec![cluster.came_to.clone().unwrap_or(first)]);
         let set = cluster.disks.clone().unwrap_or_else(single);
-        // A hosted disk that stopped responding before it got its vote must not block every later change.
+        // A hosted disk that stopped responding before it got its vote must not block every later
+        // change.
         let added = set.wanted.iter().filter(|disk| !set.counts(&disk.wwid));
         let stalled = added.filter(|disk| !set.responds(&disk.wwid) && is_hosted(disk));
         let stalled: Vec<&DiskPlace> = stalled.collect();
@@ -82,26 +85,26 @@ impl Choice {
         }
     }
 
-    /// The same with a guard off, for tests.
+    /// Replaces the guards, so that tests can disable one.
     #[must_use]
     pub const fn with_guards(mut self, guards: Guards) -> Self {
         self.guards = guards;
         self
     }
 
-    /// The disks that vote now, and the spares.
+    /// Returns the current voting disks and spares.
     #[must_use]
     pub const fn layout(&self) -> &Layout {
         &self.layout
     }
 
-    /// A change of the set is wanted or under way, and can go on.
+    /// Returns whether a change of the set is requested or in progress, and is not stalled.
     #[must_use]
     pub const fn is_changing(&self) -> bool {
         !self.coming.is_empty() && !self.is_stalled
     }
 
-    /// Whether the cluster uses any hosted disk.
+    /// Returns whether the cluster uses any hosted disk.
     #[must_use]
     pub fn has_hosted_disks(&self) -> bool {
         let Layout { disks, spares } = &self.layout;
@@ -109,14 +112,16 @@ impl Choice {
         named.any(self.is_hosted)
     }
 
-    /// Whether the owner chooses: every voting disk is hosted. Any other set was made by an operator.
+    /// Returns whether the owner chooses the layout, which it does if every voting disk is hosted.
+    /// Any other set was made by an operator.
     #[must_use]
     pub fn is_the_owners(&self) -> bool {
         let disks = &self.layout.disks;
         !disks.is_empty() && disks.iter().all(self.is_hosted)
     }
 
-    /// The layout to change to; none if the present one stays or is changing. Earlier hosts win ties.
+    /// Returns the layout to change to, or `None` if the current one stays or is already changing.
+    /// Earlier hosts win ties.
     #[must_use]
     pub fn next(&self, mut hosts: Vec<Host>) -> Option<Layout> {
         if self.is_changing() || !self.is_the_owners() {
@@ -130,7 +135,7 @@ impl Choice {
         self.best(&hosts).or_else(withdrawn)
     }
 
-    /// The change that leads to this layout.
+    /// Returns the change that leads to `layout`.
     #[must_use]
     pub fn verb_for(&self, layout: &Layout) -> Option<Verb> {
         Some(Verb::WantDisks {
@@ -140,7 +145,7 @@ impl Choice {
         })
     }
 
-    /// The best layout for these hosts, if that is not the present one.
+    /// Returns the best layout for these hosts, if it differs from the current one.
     fn best(&self, hosts: &[Host]) -> Option<Layout> {
         let present = &self.layout;
         let votes = |host: &Host| find(&present.disks, &host.disk).is_some();
@@ -148,7 +153,7 @@ impl Choice {
         let mut usable: Vec<&Host> = hosts.iter().filter(|h| h.responds || votes(h)).collect();
         let size = match (present.disks.len(), usable.len(), hosts.len()) {
             (5, 5.., _) => 5,
-            // Shrinking gains nothing while a machine that could fill the gap is only off.
+            // Shrinking gains nothing while a machine that could fill the gap is merely offline.
             (5, _, 5..) | (3.., ..3, 3..) => return None,
             (_, 3.., _) if self.guards.stands(Guard::ThreeMachinesVote) => 3,
             _ => 1,
@@ -223,7 +228,8 @@ mod tests {
         }
     }
 
-    /// Layouts read `disks+spares`. After a host, `-` says that it does not respond and `!` that it is stopping.
+    /// Layouts are written as `disks+spares`. A host's suffix `-` means unresponsive, and `!` means
+    /// stopping.
     fn next(layout: &str, hosts: &str) -> Option<String> {
         let (disks, spares) = layout.split_once('+').unwrap();
         let present = Layout {
@@ -264,7 +270,7 @@ mod tests {
             ("a+", "a b", Some("a+b")),
             ("a+", "a W", Some("a+W")),
             ("a+b", "a b-", None),
-            // A planned stop moves the decision, if there is somewhere to move it.
+            // A planned stop moves the vote to another node, if one is available.
             ("a+b", "a! b", Some("b+a")),
             ("b+a", "a b", None),
             ("a+b", "a! b-", None),
@@ -287,7 +293,7 @@ mod tests {
             ("Wab+", "a- b", Some("b+a")),
             ("Wab+", "b W", Some("b+W")),
             ("a+b", "b", Some("b+")),
-            // What an operator has chosen.
+            // Layouts that an operator has chosen.
             ("abcde+", "a b c d e", None),
             ("abcde+", "a b c d f", Some("abcdf+")),
             ("abcde+", "a b c d", Some("abc+d")),

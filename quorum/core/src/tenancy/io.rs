@@ -1,33 +1,35 @@
-//! What goes into a tenancy, and what comes out.
+//! The inputs and outputs of `Tenancy`.
 
 use crate::Instant;
 use crate::arbitration::Stopped;
 use std::time::Duration;
 
-/// What there is to do with the disk once it is this node's.
+/// The work to do once this node holds the disk.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub struct Plan {
-    /// A command runs while the disk is owned.
+    /// Whether to run a command while the disk is owned.
     pub command: bool,
-    /// Something is started once at ownership, and is tied to nothing.
+    /// Whether to start a subprocess once on becoming the owner. Its lifetime is not tied to
+    /// ownership.
     pub errand: bool,
-    /// A file system on the disk is mounted.
+    /// Whether to mount a file system on the disk.
     pub mounts: bool,
-    /// A log is claimed.
+    /// The location of the log to claim, if any.
     pub log: Option<LogPlace>,
-    /// Whoever comes next reads the mark of a hand-over. Not in SCSI-2 mode, where a reservation that stays is in its way.
+    /// Whether the next owner reads hand-over marks. False in SCSI-2 mode, where a remaining
+    /// reservation would block it.
     pub reads_marks: bool,
-    /// Between TERM and KILL when the command is stopped in good order.
+    /// The time between TERM and KILL when the command is stopped cleanly.
     pub grace: Duration,
-    /// What the times allow for stopping.
+    /// The time that the timing settings allow for stopping.
     pub stop_time: Duration,
-    /// Nobody waits for the disk any longer than this.
+    /// The deadline for taking the disk.
     pub wait_until: Option<Instant>,
 }
 
 impl Plan {
-    /// Nothing but to own the disk, with this stop time.
+    /// Creates a plan that only owns the disk, with the given stop time.
     #[must_use]
     pub const fn new(stop_time: Duration) -> Self {
         Self {
@@ -47,32 +49,34 @@ impl Plan {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum LogPlace {
-    /// On the disk itself, which refuses the mark of whoever has lost it.
+    /// On the disk itself, which rejects a mark from a node that has lost it.
     OnTheDisk,
-    /// Anywhere else: the mark follows a clean round that was sent after everything had ended.
+    /// Anywhere else. The mark is written only after a clean round that was sent once all work had
+    /// stopped.
     Elsewhere,
 }
 
-/// What the arbiter says of this node's right to the disk.
+/// This node's right to the disk, according to the arbiter.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 #[non_exhaustive]
 pub enum Right {
     /// There is no term.
     #[default]
     NoTerm,
-    /// The term is over, or its proof has run out.
+    /// The term has ended, or its proof has expired.
     Over {
-        /// So long it was proved.
+        /// When the last proof expires or expired.
         proved_until: Instant,
     },
-    /// The disk has lost power and is being taken again: nothing may be written, and nothing is lost yet.
+    /// The disk has lost power and is being taken again: nothing may be written, and nothing is
+    /// lost yet.
     Retaking {
-        /// So long it was proved.
+        /// When the last proof expires or expired.
         proved_until: Instant,
     },
-    /// The disk is ours.
+    /// This node holds the disk.
     Proved {
-        /// So long it is proved.
+        /// When the proof expires.
         until: Instant,
     },
 }
@@ -82,7 +86,7 @@ impl Right {
         matches!(self, Self::Proved { .. })
     }
 
-    /// Neither a proof, nor a disk that is being taken again.
+    /// Returns whether there is no valid proof and the disk is not being retaken.
     pub(super) const fn is_lost(self) -> bool {
         matches!(self, Self::NoTerm | Self::Over { .. })
     }
@@ -96,177 +100,179 @@ impl Right {
     }
 }
 
-/// How far a tenancy has come.
+/// The phase of a term.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 #[non_exhaustive]
 pub enum Phase {
     /// Not the owner yet.
     #[default]
     Contending,
-    /// The disk is ours, and so is what was to start.
+    /// This node owns the disk and has started the planned work.
     Owning,
-    /// The command is being stopped, in good order; the disk is still ours.
+    /// The command is being stopped cleanly while this node still owns the disk.
     Stopping,
-    /// The disk is being given back.
+    /// The disk is being released.
     Releasing,
     /// The disk is lost; the command is being stopped.
     Losing,
 }
 
-/// What a driver tells.
+/// An input from the driver.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum Input {
-    /// A deadline has come, or may have.
+    /// A deadline may have expired.
     Tick,
-    /// The arbiter: the disk refuses everybody else.
+    /// The arbiter holds the disk, which refuses all other nodes.
     Held,
-    /// The arbiter: whatever the disk cannot fence may start.
+    /// The arbiter reports ownership, so work that the disk cannot fence may start.
     Owner,
-    /// The arbiter: taken again after a power loss.
+    /// The arbiter has taken the disk again after a power loss.
     Retaken,
-    /// The arbiter: a clean round.
+    /// The arbiter has completed a clean round.
     Defended {
-        /// When it was sent.
+        /// When the round was sent.
         proved_at: Instant,
     },
-    /// The arbiter stands still.
+    /// The arbiter has stopped.
     Stopped {
-        /// When it said so.
+        /// When the arbiter reported the stop.
         at: Instant,
-        /// Why.
+        /// The reason.
         why: Stopped,
     },
     /// The self-stop timer has fenced the owner.
     Fenced,
-    /// The arbiter has ended.
+    /// The arbiter has exited.
     ArbiterOver,
-    /// Somebody asks for the end.
+    /// A stop was requested.
     AskedToStop,
     /// The file system is mounted.
     Mounted,
-    /// It could not be.
+    /// The file system could not be mounted.
     NotMounted,
-    /// It is unmounted, or could not be.
+    /// The attempt to unmount the file system has finished.
     Unmounted {
-        /// Why not.
+        /// The error, if unmounting failed.
         error: Option<String>,
     },
-    /// It is detached, or could not be: nothing depends on it any more.
+    /// The attempt to detach the file system has finished. Nothing depends on the result.
     Detached,
     /// The log is claimed.
     LogClaimed,
-    /// It could not be.
+    /// The log could not be claimed.
     LogFailed {
-        /// Since the disk is not ours.
+        /// Whether the claim failed because this node does not hold the disk.
         fenced: bool,
     },
-    /// The mark of a hand-over was sent.
+    /// The hand-over mark was sent.
     Marked {
-        /// Why nobody knows whether it has arrived.
+        /// The error that leaves it unknown whether the mark has arrived.
         error: Option<String>,
-        /// Whoever reads the log finds it all the same: only reading it back has failed.
+        /// Whether the mark is in the log despite the error, because only reading it back failed.
         arrived: bool,
     },
-    /// It was not sent, since the disk is not ours.
+    /// The mark was not sent, because this node does not hold the disk.
     NotMarked,
     /// The command was not started.
     NotStarted {
-        /// Why; none where there was no ownership to start it under, of which the arbiter tells.
+        /// The error number, or `None` if this node was not the owner, which the arbiter reports
+        /// separately.
         errno: Option<i32>,
-        /// Its keeper had no proof that still held.
+        /// Whether the command's keeper had no valid proof.
         unproved: bool,
     },
-    /// The keeper kills the command.
+    /// The keeper is killing the command.
     Killing,
-    /// The command has ended, and nothing of it is left.
+    /// The command has exited, and none of its processes remain.
     Ended {
-        /// Its status.
+        /// The exit status.
         status: u8,
     },
 }
 
-/// What is to be done, in this order.
+/// An action for the driver. Outputs are carried out in sequence.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum Output {
-    /// This phase begins, whatever else is still to be done for it.
+    /// This phase begins, even if some of its actions are still pending.
     Enter(Phase),
     /// Mount the file system.
     Mount,
-    /// Close the log, and unmount the file system with everything written.
+    /// Close the log, then flush and unmount the file system.
     Unmount,
-    /// Take the file system away: the disk is another's.
+    /// Detach the file system, because another node has the disk.
     Detach,
-    /// Claim the log's next epoch, in place of the one that was claimed before.
+    /// Claim the log's next epoch, replacing any earlier claim.
     ClaimLog,
-    /// The log that was just claimed is the one that is used.
+    /// Use the log that was just claimed.
     KeepLog,
-    /// The claimed log is of no use any more.
+    /// Discard the claimed log.
     DropLog,
-    /// What has just failed with the log is why this tenancy ends.
+    /// Record the latest log failure as the reason why this term ends.
     BlameLog,
-    /// Send the mark of a hand-over to the log.
+    /// Send the hand-over mark to the log.
     Mark,
     /// Start the command.
     Start,
-    /// Start what is tied to nothing.
+    /// Start the subprocess that is not tied to ownership.
     StartErrand,
-    /// Stop the command: TERM, and KILL after the grace.
+    /// Stop the command with TERM, followed by KILL after the grace period.
     Stop,
     /// Kill the command.
     Kill,
-    /// The command's proof is over: its keeper stops it within the times.
+    /// Revoke the command's proof, so that its keeper stops it within the stop time.
     Fence,
     /// Kill the keeper, and with it the command.
     KillKeeper,
-    /// Have the arbiter give the disk back, or stop contending.
+    /// Make the arbiter release the disk or stop contending.
     Release,
-    /// Have the arbiter park: the mark says so already.
+    /// Make the arbiter park the disk. The mark has already been written.
     Park,
-    /// Nothing is left that the watchdog has to guard.
+    /// Disarm the watchdog, which has nothing left to guard.
     DisarmWatchdog,
-    /// Tell that the arbiter stands still.
+    /// Report that the arbiter has stopped.
     TellStopped {
-        /// When it said so.
+        /// When the arbiter reported the stop.
         at: Instant,
-        /// What it said.
+        /// The arbiter's reason.
         why: Stopped,
-        /// The disk was lost behind the mark: it was handed over.
+        /// Whether the disk was lost after the mark was written, which counts as a hand-over.
         handed_over: bool,
     },
-    /// Tell that the file system is unmounted. One that is not keeps the disk from being given back.
+    /// Report the result of unmounting. A file system that is still mounted prevents the disk from
+    /// being released.
     TellUnmounted {
-        /// Why it is not.
+        /// The error, if unmounting failed.
         error: Option<String>,
     },
-    /// Tell what became of the mark.
+    /// Report the result of sending the mark.
     TellMarked {
-        /// Why nobody knows.
+        /// The error that leaves the result unknown.
         error: Option<String>,
     },
-    /// Tell that the log does not answer, and is done without.
+    /// Report that the log does not respond and is being abandoned.
     TellLogHangs,
-    /// Tell that what was to end hangs, and is left as it is.
+    /// Report that cleanup hangs and is being abandoned.
     TellAllHangs,
 }
 
-/// What an ending is made of.
+/// The facts that determine the outcome of a term.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 #[non_exhaustive]
 pub struct Past {
-    /// Why the arbiter stands still.
+    /// Why the arbiter stopped.
     pub stopped: Option<Stopped>,
-    /// The disk was held at some time.
+    /// Whether the disk was ever held.
     pub held: bool,
-    /// For how long it was owned.
+    /// How long the disk was owned.
     pub owned: Duration,
-    /// The command's status.
+    /// The command's exit status.
     pub status: Option<u8>,
-    /// Why the command could not be started.
+    /// The error number, if the command could not be started.
     pub not_started: Option<i32>,
-    /// Nobody waited any longer.
+    /// Whether the wait for the disk timed out.
     pub waited_out: bool,
-    /// Something was left as it was.
+    /// Whether cleanup was left incomplete.
     pub left: bool,
 }

@@ -1,9 +1,9 @@
-//! The ways out: the disk is given back, is lost, or what was to end hangs.
+//! The ways in which a term ends: the disk is released, the disk is lost, or cleanup hangs.
 //!
 //! ```text
-//!   release ── under way? ── unmount ── park the log, or not ── the disk
-//!   lose ───── the command is ended ── detach
-//!   give up ── a log that hangs is done without; else what hangs is left as it is
+//!   release ── wait for pending I/O ── unmount ── write the mark, if any ── park or release
+//!   lose ───── terminate the command ── detach
+//!   give up ── continue without a hung log; abandon anything else that hangs
 //! ```
 
 use super::{Files, LogPlace, Marking, Output, Phase, Tenancy};
@@ -11,11 +11,11 @@ use crate::Instant;
 use crate::arbitration::Stopped;
 use std::time::Duration;
 
-/// What has not ended so long after it should have hangs.
+/// How long an operation may be overdue before it counts as hung.
 const HANGS_AFTER: Duration = Duration::from_secs(5);
 
 impl Tenancy {
-    /// Gives the disk back, or stops contending. Nothing of the command is left.
+    /// Releases the disk or stops contending. The command must already be gone.
     pub(super) fn release(&mut self) {
         match self.phase {
             Phase::Releasing | Phase::Losing => return,
@@ -26,20 +26,23 @@ impl Tenancy {
         self.give_back();
     }
 
-    /// One thing after the other: what is under way on the disk, the file system, the log, the disk.
+    /// Performs the next step of a release. The order is pending disk operations, the file system,
+    /// the log, and the disk.
     pub(super) fn give_back(&mut self) {
         if self.files == Files::Mounting || self.log.claims > 0 {
             return self.wait_no_longer();
         }
         self.wait_is_over();
         if self.files == Files::Mounted {
-            // Closed; without that the next owner only reads a little more.
+            // Unmounting closes the log. If that fails, the next owner only has to read a little
+            // more.
             self.log.claimed = false;
             self.files = Files::Unmounting;
             return self.push(Output::Unmount);
         }
-        // A disk with a log is not released: it is parked, so that the next node need not wait. Only by an owner: one that
-        // merely holds it cannot say that all before it have ended.
+        // A disk with a log is parked rather than released, so that the next node need not wait.
+        // Only an owner parks, because a mere holder cannot guarantee that all its predecessors
+        // have stopped.
         let parks = self.is_owner && self.plan.reads_marks && self.log.claimed;
         match self.plan.log {
             Some(LogPlace::Elsewhere) if parks => self.log.mark_when_proved = Some(self.now),
@@ -60,14 +63,16 @@ impl Tenancy {
         }
         self.push(Output::TellUnmounted { error });
         if lives_on {
-            // Given back it would be written by two. It is left as it is, held by this node's key.
+            // If the disk were released, two nodes would write to it. It therefore stays reserved
+            // with this node's key.
             self.past.left = true;
         } else {
             self.push(Output::Release);
         }
     }
 
-    /// The disk is another's: what the kernel still has of it is of no use, and its writes are refused.
+    /// Detaches the file system after the disk is lost. The kernel's cached data is useless, and
+    /// its writes are refused.
     pub(super) fn detach(&mut self) {
         self.drop_log();
         if self.files == Files::Mounted {
@@ -78,7 +83,8 @@ impl Tenancy {
 
     // ------------------------------------------------------------- the mark
 
-    /// A clean round. A mark elsewhere than on the disk follows one that was sent after everything had ended.
+    /// Handles a clean round. A mark for a log that is not on the disk waits for a round that was
+    /// sent after all work had stopped.
     pub(super) fn defended(&mut self, proved_at: Instant) {
         let since = self.log.mark_when_proved;
         if since.is_some_and(|since| proved_at >= since) {
@@ -86,7 +92,8 @@ impl Tenancy {
         }
     }
 
-    /// The mark tells the next node to take the disk from this one at once: it is sent only by whoever has the disk.
+    /// Sends the mark, which lets the next node take the disk immediately. Only the node that holds
+    /// the disk may send it.
     fn send_mark(&mut self) {
         if !self.log.claimed || self.right.proved_until().is_none() {
             return;
@@ -97,11 +104,12 @@ impl Tenancy {
         self.wait_no_longer();
     }
 
-    /// Sending it was the point of no return. One whose write failed may be there or not: the disk is given back as
-    /// without a log, and the last look before that tells whether it was ours still.
+    /// Handles the result of sending the mark, which was the point of no return. If the write
+    /// failed, the mark may or may not be there. The disk is then released as if it had no log, and
+    /// the final check before the release shows whether this node still held it.
     pub(super) fn marked(&mut self, error: Option<String>, arrived: bool) {
         let Some(mark) = self.log.mark.take() else {
-            return; // Nobody waits for it any more.
+            return; // The wait for the mark has timed out.
         };
         self.wait_is_over();
         self.log.claimed = false;
@@ -127,15 +135,16 @@ impl Tenancy {
 
     // --------------------------------------------------------------- a loss
 
-    /// The arbiter stands still: as was asked for, or the disk is lost.
+    /// Handles the arbiter stopping, either on request or because the disk is lost.
     pub(super) fn stopped(&mut self, at: Instant, why: Stopped) {
         if matches!(why, Stopped::Deposed { .. } | Stopped::SelfStop { .. }) {
-            // The mark decides what it means, once it is known whether it is on the disk.
+            // Whether this is a loss or a hand-over depends on whether the mark reaches the disk.
             if let Some(mark) = &mut self.log.mark {
                 mark.lost = Some((at, why));
                 return self.lose();
             }
-            // Handed over: whoever read the mark was quick, or the disk is silent since.
+            // This is a hand-over: the next node read the mark quickly, or the disk has not
+            // responded since.
             if self.log.marked {
                 let handed_over = true;
                 self.push(Output::TellStopped {
@@ -149,9 +158,10 @@ impl Tenancy {
         }
         let is_lost = match &why {
             Stopped::Deposed { .. } | Stopped::SelfStop { .. } => true,
-            // Whoever has held the disk and stops without giving it back has lost it.
+            // A node that has held the disk and stops without releasing it has lost it.
             Stopped::NotTaken { .. } | Stopped::Refused(_) | Stopped::Withdrawn => self.past.held,
-            // Nobody here asked for it: the arbiter itself gave the disk back, for its watchdog.
+            // If no release was requested, the arbiter released the disk itself because of its
+            // watchdog.
             Stopped::Parked | Stopped::Released { .. } => self.phase != Phase::Releasing,
         };
         self.past.stopped = Some(why.clone());
@@ -166,11 +176,11 @@ impl Tenancy {
         }
     }
 
-    /// The disk is not ours any more, or nobody can tell.
+    /// Handles a certain or possible loss of the disk.
     pub(super) fn lose(&mut self) {
         match self.phase {
             Phase::Losing => return,
-            // Nothing of the command is left.
+            // The command is already gone.
             Phase::Releasing => {
                 self.wait_no_longer();
                 return self.push(Output::DisarmWatchdog);
@@ -182,7 +192,8 @@ impl Tenancy {
         if self.command.is_there {
             self.push(Output::Fence);
             let proved_until = self.right.proved_until().unwrap_or(self.now);
-            // The keeper kills after at most half of the stop time; a killing takes its time too.
+            // The keeper kills the command after at most half of the stop time, and killing takes
+            // time too.
             let bound = self.plan.stop_time * 3 / 4;
             self.command.kill_keeper_at = Some(proved_until.min(self.now) + bound);
         } else {
@@ -198,22 +209,24 @@ impl Tenancy {
         }
     }
 
-    // ----------------------------------------------------------- no answer
+    // ------------------------------------------------------------ timeouts
 
-    /// Than this, for what is under way and cannot be stopped.
+    /// Starts the timeout for a pending operation that cannot be cancelled.
     fn wait_no_longer(&mut self) {
         let end = self.now + self.plan.stop_time + HANGS_AFTER;
         self.give_up_at.get_or_insert(end);
     }
 
-    /// What was under way has ended. After a loss nothing is waited for much longer all the same.
+    /// Clears the timeout after the pending operation has finished. After a loss the timeout stays
+    /// in force.
     const fn wait_is_over(&mut self) {
         if !self.right.is_lost() {
             self.give_up_at = None;
         }
     }
 
-    /// What was waited for hangs. A log that does is done without, as long as the disk is ours.
+    /// Handles a timeout. If only the log hangs and this node still holds the disk, the release
+    /// continues without the log.
     pub(super) fn give_up(&mut self) {
         self.give_up_at = None;
         let log_hangs = self.log.claims > 0 || self.log.mark.is_some();

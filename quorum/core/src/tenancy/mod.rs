@@ -1,32 +1,36 @@
-//! What a node does with a quorum disk, from the moment that it is held until it is given back or lost: the order of it.
+//! Sequences a node's work on a quorum disk during one term, from taking the disk until it is
+//! released or lost.
 //!
 //! ```text
-//!   Contending ──Held── mount ── claim the log ──Owner──► Owning ──command ends──► Releasing ──► over
-//!        │                                                  │  └─asked to stop─► Stopping ──┘
-//!        │                                                  └──loss──► Losing: the command is ended ──► over
-//!        └──asked to stop, or nobody waits any longer──► Releasing
+//!   Contending ──Held── mount ── claim log ──Owner──► Owning ──command exits──► Releasing ──► over
+//!        │                                              │  └─stop request─► Stopping ──┘
+//!        │                                              └──loss──► Losing: stop command ──► over
+//!        └──stop request or timeout──► Releasing
 //! ```
 //!
-//! | file | what it decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `taking` | from `Held` to the start of the command: what has to be there before |
-//! | `working` | what becomes of the command, and of the disk when it ends |
-//! | `leaving` | the ways out: given back, handed over by a mark in the log, lost, or left since something hangs |
-//! | [`custody`] | everything between a cluster's node and its quorum disks, one or several |
-//! | [`moving`] | how a cluster's owner goes to another disk |
-//! | [`disks`] | which disk a node takes for the quorum disk |
+//! | `startup` | the steps from `Held` to the start of the command |
+//! | `command` | the command's lifecycle, and what happens to the disk when it exits |
+//! | `shutdown` | release, hand-over by a mark in the log, loss, and giving up after a hang |
+//! | [`custody`] | everything between a cluster node and its quorum disks, one or several |
+//! | [`moving`] | how the owner moves a cluster to another disk |
+//! | [`disks`] | which disk a node uses as the quorum disk |
 //! | [`hosted`] | which disks of nodes and witnesses vote |
-//! | [`recovery`] | how a cluster begins anew on a disk |
-//! | [`Written`] | what may come next in the log of a term |
+//! | [`recovery`] | how a cluster is recovered onto a disk |
+//! | [`Written`] | what may be appended next to the log of a term |
 //!
-//! The [arbiter's machine](crate::arbitration) says whose the disk is; this one has no say in that. A driver tells it
-//! [the right](Tenancy::sees) that the arbiter sees, and then what has happened, and carries out what it leaves.
+//! Only the [arbiter's machine](crate::arbitration) decides which node owns the disk. A driver
+//! passes this machine [the right](Tenancy::sees) that the arbiter reports, then the input, and
+//! carries out the resulting outputs.
 //!
 //! Invariants:
-//! * nothing is mounted or claimed before `Held`, and the command starts only under a proof that holds at that moment;
-//! * the disk is given back only when nothing of the command is left, nothing is mounted, and nothing is under way on it;
-//! * the mark of a hand-over is sent only by an owner that still has the disk, and after it there is no way back;
-//! * a loss is acted on once; nothing is waited for without an end.
+//! * Nothing is mounted or claimed before `Held`, and the command starts only under a currently
+//!   valid proof.
+//! * The disk is released only when the command is gone, nothing is mounted, and no operation on
+//!   the disk is pending.
+//! * The hand-over mark is sent only by an owner that still holds the disk, and cannot be undone.
+//! * A loss is handled once, and every wait has a timeout.
 
 pub mod custody;
 pub mod disks;
@@ -47,10 +51,11 @@ use crate::{Instant, Machine};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// How long after its KILL was due a keeper may have nothing to say: it is stopped, or broken.
+/// How long a keeper may fail to report after its KILL was due. After that it counts as suspended
+/// or broken.
 const KEEPER_LATE: Duration = Duration::from_secs(2);
 
-/// The file system on the disk.
+/// The state of the file system on the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 enum Files {
     #[default]
@@ -61,40 +66,41 @@ enum Files {
     Detaching,
 }
 
-/// The log.
+/// The state of the log.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Log {
-    /// Claims that are under way.
+    /// The number of claims in progress.
     claims: u32,
-    /// It may be written.
+    /// Whether the log may be written.
     claimed: bool,
-    /// The mark is to be sent after a clean round that was sent since then.
+    /// If set, the mark is written after the first clean round that was sent since this time.
     mark_when_proved: Option<Instant>,
-    /// The mark is being sent: whether it is on the disk is not known yet.
+    /// The mark that is being sent and is not yet known to be on the disk.
     mark: Option<Marking>,
-    /// Whoever reads it takes the disk at once.
+    /// Whether the mark is written, so that a node that reads the log takes the disk immediately.
     marked: bool,
 }
 
-/// A mark under way.
+/// A hand-over mark in flight.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Marking {
-    /// The disk was lost meanwhile; what that means, the mark decides.
+    /// A loss of the disk while the mark was in flight. The mark's result decides whether it counts
+    /// as a hand-over.
     lost: Option<(Instant, Stopped)>,
 }
 
-/// The command.
+/// The state of the command.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Command {
-    /// It runs, or may.
+    /// Whether the command is or may be running.
     is_there: bool,
-    /// How often its start was tried.
+    /// The number of start attempts.
     starts: u32,
-    /// When its keeper has to be gone, and the command with it.
+    /// When the keeper is killed, and the command with it.
     kill_keeper_at: Option<Instant>,
 }
 
-/// What a node does with the disk.
+/// The state machine for a node's work on the disk during one term.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Tenancy {
     plan: Plan,
@@ -102,24 +108,25 @@ pub struct Tenancy {
     right: Right,
     outbox: VecDeque<Output>,
     phase: Phase,
-    /// The disk is ours as far as the arbiter is concerned; what has to be there before the command may still be missing.
+    /// Whether the arbiter has reported ownership. The command's prerequisites may still be
+    /// missing.
     is_owner: bool,
     owned_since: Option<Instant>,
     files: Files,
     log: Log,
     command: Command,
-    /// When nobody waits for the end of what is under way any more.
+    /// The deadline for pending operations.
     give_up_at: Option<Instant>,
-    /// It was asked to stop.
+    /// Whether a stop was requested.
     asked: bool,
     arbiter_over: bool,
-    /// What was waited for hangs.
+    /// Whether a pending operation has timed out.
     gave_up: bool,
     past: Past,
 }
 
 impl Tenancy {
-    /// One that has not begun.
+    /// Creates the machine for a term that has not begun.
     #[must_use]
     pub fn new(plan: Plan) -> Self {
         Self {
@@ -141,30 +148,31 @@ impl Tenancy {
         }
     }
 
-    /// What the arbiter says of the right to the disk now. Told before every input, for it may have changed since the last.
+    /// Sets the arbiter's current view of the right to the disk. Call this before every input,
+    /// because the right may have changed.
     pub const fn sees(&mut self, right: Right) {
         self.right = right;
     }
 
-    /// How far it has come.
+    /// Returns the current phase.
     #[must_use]
     pub const fn phase(&self) -> Phase {
         self.phase
     }
 
-    /// What the ending is made of.
+    /// Returns the facts that determine the term's outcome.
     #[must_use]
     pub const fn past(&self) -> &Past {
         &self.past
     }
 
-    /// Nothing is left to do, or nothing that anybody waits for.
+    /// Returns whether all work is finished or has been abandoned.
     #[must_use]
     pub const fn is_over(&self) -> bool {
         self.gave_up || self.past.left || self.arbiter_over && !self.has_work()
     }
 
-    /// Something of it has not ended, or has not been heard.
+    /// Returns whether the command or any operation has yet to report its end.
     const fn has_work(&self) -> bool {
         let on_the_disk = matches!(
             self.files,
@@ -223,7 +231,7 @@ impl Tenancy {
         }
     }
 
-    /// When nobody waits for the disk any longer. Whoever holds it waits for nobody.
+    /// Returns the deadline for taking the disk, which no longer applies once the disk is held.
     fn waits_until(&self) -> Option<Instant> {
         let contends = self.phase == Phase::Contending && !self.past.held;
         self.plan.wait_until.filter(|_| contends)

@@ -1,65 +1,71 @@
-//! How an owner takes its cluster to another quorum disk while the present one answers.
+//! Moves a cluster to another quorum disk while the current one still responds. Runs on the owner.
 //!
 //! ```text
-//!   At home ──wanted──► Taking ──held──► Announcing ──all know──► Marking ──written──► Marked ──durable──► at home there
-//!                                                                    ▲                   │
-//!                                                                    └── not there ── Doubtful ◄── the log has ended
+//!   Idle ──wanted──► Taking ──held──► Announcing
+//!                                         │ all know
+//!                                         ▼
+//!                                      Marking ──written──► Marked ──durable──► Idle, on new disk
+//!                                         ▲                   │ log ended
+//!                                         │                   ▼
+//!                                         └──── no mark ── InDoubt
 //! ```
 //!
-//! The *mark* is the record "the quorum disk is that one": the last one in the log of the disk before. It decides.
+//! The *mark* is the record that names the new quorum disk. It is the last record in the old disk's
+//! log, and it commits the move.
 //!
 //! Invariants:
-//! * until the mark is durable the present disk counts, from then on the new one, and never both or none;
-//! * from the moment at which the mark may be on the disk no round on the present disk is a proof of anything: whoever reads the mark
-//!   there goes to the new disk, and counts leases by what that one says;
-//! * the mark is written only when no other node can act without knowing of the new disk: such a node reads the log before it takes
-//!   itself for the owner of the present one;
-//! * what becomes of a mark of which nobody knows whether it has arrived is read in the log.
+//! * The old disk is the quorum disk until the mark is durable, and the new disk from then on.
+//!   There is always exactly one.
+//! * Once the mark may be on the disk, rounds on the old disk prove nothing, because a node that
+//!   reads the mark switches to the new disk and counts leases by that disk.
+//! * The mark is written only when every node that can act knows about the new disk. Such a node
+//!   reads the log before it considers itself the owner of the old disk.
+//! * If it is unknown whether the mark has arrived, the log is read to find out.
 
 use std::collections::VecDeque;
 
-/// What a driver tells.
+/// An input from the driver.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum Input {
-    /// The database wants another disk.
+    /// The database requests a move to another disk.
     Wanted,
-    /// It does not any more, or another one than before.
+    /// The request was withdrawn, or now names a different disk.
     NotWanted,
     /// The new disk is held, and may be written.
     Held,
-    /// It is not any more.
+    /// The new disk is no longer held.
     Lost,
-    /// No node can act any more that does not know of the wish.
+    /// Every node that can still act knows about the requested move.
     AllKnow,
     /// The mark is about to be written.
     Written,
-    /// It is durable.
+    /// The mark is durable.
     Durable,
-    /// The log has ended before that.
+    /// The log ended before the mark was known to be durable.
     LogEnded,
-    /// The log was read again: the mark is there, or it is not.
+    /// The log was read again.
     Read {
-        /// It is there.
+        /// Whether the log contains the mark.
         marked: bool,
     },
-    /// The present disk is this node's no more.
+    /// This node no longer holds the current disk.
     Over,
 }
 
-/// What is to be done.
+/// An action for the driver.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum Output {
     /// Contend for the new disk, and defend it.
     Take,
-    /// Ask for the wish again, to hear when it is everywhere.
+    /// Announce the requested move, and wait until every node has applied it.
     Announce,
-    /// Ask for the mark.
+    /// Request that the mark be written.
     Mark,
-    /// The new disk is the quorum disk: go there, and leave the other one.
+    /// Switch to the new disk, which is now the quorum disk, and leave the old one.
     Go,
-    /// Give the new disk back.
+    /// Release the new disk.
     GiveBack,
 }
 
@@ -74,7 +80,7 @@ enum Stage {
     Doubtful,
 }
 
-/// An owner on its way.
+/// The state machine for an owner's move to another disk.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Moving {
     stage: Stage,
@@ -82,19 +88,19 @@ pub struct Moving {
 }
 
 impl Moving {
-    /// Is a round on the present disk a proof?
+    /// Returns whether a round on the current disk still proves ownership.
     #[must_use]
     pub const fn proofs_count(&self) -> bool {
         !matches!(self.stage, Stage::Marked | Stage::Doubtful)
     }
 
-    /// Nobody knows whether the mark has arrived, and the log has to be read.
+    /// Returns whether the log must be read to find out if the mark has arrived.
     #[must_use]
     pub const fn is_doubtful(&self) -> bool {
         matches!(self.stage, Stage::Doubtful)
     }
 
-    /// Something has happened.
+    /// Handles an input.
     pub fn handle(&mut self, input: Input) {
         let go = |stage, output| (stage, Some(output));
         let (stage, output) = match (self.stage, input) {
@@ -102,7 +108,8 @@ impl Moving {
             (Stage::Taking, Input::Held) => go(Stage::Announcing, Output::Announce),
             (Stage::Announcing, Input::AllKnow) => go(Stage::Marking, Output::Mark),
             (Stage::Announcing | Stage::Marking, Input::Lost) => (Stage::Taking, None),
-            // It may have been asked for before the new disk was lost again, or by an earlier owner.
+            // The mark may have been requested before the new disk was lost again, or by an earlier
+            // owner.
             (
                 Stage::AtHome | Stage::Taking | Stage::Announcing | Stage::Marking,
                 Input::Written,
@@ -112,7 +119,8 @@ impl Moving {
                 go(Stage::AtHome, Output::Go)
             }
             (Stage::Marked, Input::LogEnded) => (Stage::Doubtful, None),
-            // A log that was full, and is read again before the mark had room, does not have it either.
+            // The mark is also missing if the log was full and is read again before there was room
+            // for the mark.
             (Stage::Marked | Stage::Doubtful, Input::Read { marked: false }) => {
                 go(Stage::Marking, Output::Mark)
             }
@@ -131,7 +139,7 @@ impl Moving {
         self.outputs.extend(output);
     }
 
-    /// What is to be done next; none when all is.
+    /// Returns the next output, or `None` if there are no more.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }

@@ -1,17 +1,19 @@
-//! A cluster begins anew on a disk, with everything that one copy of its database holds.
+//! Recovers a cluster onto a disk from the contents of one database replica.
 //!
-//! The new log begins with an epoch above all that the copy knows, so the other nodes find that theirs are of another history, and
-//! take this one. It also says since when the disk counts: an owner of the disk from before gives way to that, whatever epoch it has
-//! begun meanwhile.
+//! The new log starts with an epoch above all that the replica knows, so the other nodes find that
+//! their replicas have diverged, and adopt this history. The log also records when the disk became
+//! the quorum disk. An owner of the previous disk yields to that record, whatever epoch it has
+//! started meanwhile.
 
 use crate::database::{Database, Effect, Transaction, Value, What};
 use crate::ids::{DiskSince, Epoch, NodeNumber, Position};
 use crate::views::{Cluster, DiskPlace};
 
-/// So many bytes of values go into one transaction, which has room for a little more.
+/// Maximum bytes of values per transaction, slightly below a transaction's capacity.
 const BYTES_AT_ONCE: usize = 160 * 1024;
 
-/// These values of a copy, as the first transactions of the log on this disk. Somebody on this node recovers the cluster now.
+/// Builds the first transactions of the new log on `disk` from a replica's `values`, for a recovery
+/// that runs on `node` at `now_ms`.
 #[must_use]
 pub fn history(
     copy: &Database,
@@ -25,19 +27,20 @@ pub fn history(
     };
     let epoch: Epoch = copy.position().epoch.next();
     let first = Position { epoch, place: 1 };
-    // A clock may be wrong.
+    // Keep recovery times increasing even if a clock is wrong.
     let before = Cluster::of(copy).map_or(0, |cluster| cluster.disk_since.recovered_ms);
     let since = DiskSince {
         recovered_ms: now_ms.max(before + 1),
         position: first,
     };
-    // The others find the disk by this, whatever they used before.
+    // The other nodes find the disk through these values, whichever disk they used before.
     let mut effects = disk.effects();
     if !disk.has_name() {
         effects.truncate(1);
     }
     effects.extend(since.effects());
-    // A node that was just admitted leaves the disk alone until an owner has written that all know it. This one has to be that owner.
+    // A newly admitted node does not contend until an owner has recorded that all nodes know it.
+    // This node must become that owner, so drop its `admitted` key.
     let own_number = Value::Number(node.0.into());
     let is_own = |name: &&str| copy.get(&format!("nodes/{name}/number")) == Some(&own_number);
     let own = copy.names_below("nodes").find(is_own);
@@ -78,7 +81,7 @@ pub fn history(
     parts.collect()
 }
 
-/// As many together as fit into a transaction.
+/// Splits the effects into batches that each fit into a transaction.
 fn in_parts(effects: Vec<Effect>) -> Vec<Vec<Effect>> {
     let (mut parts, mut bytes) = (vec![Vec::new()], 0);
     for effect in effects {

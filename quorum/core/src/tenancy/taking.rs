@@ -8,22 +8,23 @@
 use super::{Files, Output, Phase, Tenancy};
 
 impl Tenancy {
-    /// From now on no other node can write, and nothing that one had sent is still on its way.
+    /// Handles `Held`. From now on no other node can write, and none of their writes is still in
+    /// flight.
     pub(super) fn held(&mut self) {
         self.past.held = true;
         match self.phase {
-            // The log may be in it.
+            // Mount first, because the log may be in the file system.
             Phase::Contending if self.plan.mounts => {
                 self.files = Files::Mounting;
                 self.push(Output::Mount);
             }
             Phase::Contending => self.claim_log(),
-            // It was asked to stop before.
+            // A stop was requested earlier.
             Phase::Owning | Phase::Stopping | Phase::Releasing | Phase::Losing => {}
         }
     }
 
-    /// A new term of the same owner: its log begins an epoch too.
+    /// Handles a new term of the same owner, which also starts a new epoch in the log.
     pub(super) fn retaken(&mut self) {
         match self.phase {
             Phase::Contending if self.plan.log.is_none() && self.is_owner => self.own(),
@@ -35,7 +36,7 @@ impl Tenancy {
     pub(super) fn mounted(&mut self) {
         self.files = Files::Mounted;
         match self.phase {
-            // It was lost, or asked to stop, meanwhile.
+            // The disk was lost, or a stop was requested, during the mount.
             Phase::Losing => self.detach(),
             Phase::Releasing => self.give_back(),
             Phase::Contending | Phase::Owning | Phase::Stopping => self.claim_log(),
@@ -53,7 +54,7 @@ impl Tenancy {
         }
     }
 
-    /// From `Held` on the log may be read, and is the owner's.
+    /// Claims the log, which this node may read and own from `Held` on.
     fn claim_log(&mut self) {
         self.drop_log();
         if self.plan.log.is_some() && self.right.proved_until().is_some() {
@@ -76,7 +77,7 @@ impl Tenancy {
         self.log.claimed = true;
         self.push(Output::KeepLog);
         match self.phase {
-            // It was asked to stop meanwhile.
+            // A stop was requested during the claim.
             Phase::Releasing => self.give_back(),
             Phase::Contending | Phase::Owning | Phase::Stopping | Phase::Losing => {
                 if self.is_owner {
@@ -86,11 +87,12 @@ impl Tenancy {
         }
     }
 
-    /// An owner that was told to have a log does not run without one.
+    /// Handles a failed claim. An owner that is configured with a log does not run without one.
     pub(super) fn log_failed(&mut self, fenced: bool) {
         self.log.claims = self.log.claims.saturating_sub(1);
         if fenced || !self.right.is_proved() {
-            // The arbiter says what became of the disk; one that was taken again is claimed again.
+            // The arbiter reports what happened to the disk. If the disk is retaken, the log is
+            // claimed again.
             if self.phase == Phase::Releasing && !self.right.is_lost() {
                 self.give_back();
             }
@@ -100,7 +102,7 @@ impl Tenancy {
         if self.command.is_there {
             self.stop_command();
         } else if self.phase == Phase::Releasing {
-            // Asked to stop before: there is no log any more that could be parked.
+            // A stop was requested earlier, and there is no longer a log to park.
             self.log.mark_when_proved = None;
             self.give_back();
         } else {
@@ -108,19 +110,19 @@ impl Tenancy {
         }
     }
 
-    /// Whatever the disk cannot fence may start, if all is there that it needs.
+    /// Starts the work that the disk cannot fence, if all its prerequisites are met.
     pub(super) fn own(&mut self) {
         let log_is_missing = self.plan.log.is_some() && !self.log.claimed;
         let files_are_missing = self.plan.mounts && self.files != Files::Mounted;
         if self.phase != Phase::Contending || log_is_missing || files_are_missing {
             return;
         }
-        // The news may have waited; the proof may have run out since.
+        // The event may have been delayed, and the proof may have expired since.
         if self.right.is_lost() {
             return self.lose();
         }
         if !self.right.is_proved() {
-            return; // It is being taken again; that is told.
+            return; // The disk is being retaken; an input will follow.
         }
         self.phase = Phase::Owning;
         self.owned_since = Some(self.now);

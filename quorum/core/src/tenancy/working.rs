@@ -1,8 +1,9 @@
-//! What becomes of the command: started while the disk is owned, stopped before the disk is given back, ended when it is lost.
+//! The command's lifecycle: it is started while the disk is owned, stopped before the disk is
+//! released, and terminated when the disk is lost.
 
 use super::{KEEPER_LATE, Output, Phase, Tenancy};
 
-/// How often a command is started whose keeper came too late.
+/// Maximum number of start attempts when the proof expires before the keeper can start the command.
 const STARTS_MAX: u32 = 3;
 
 impl Tenancy {
@@ -12,7 +13,8 @@ impl Tenancy {
         self.push(Output::Start);
     }
 
-    /// TERM, and KILL after the grace, by its keeper; one that is stopped itself does nothing.
+    /// Makes the keeper send TERM, then KILL after the grace period. A suspended keeper would do
+    /// neither, so it gets a deadline too.
     pub(super) fn stop_command(&mut self) {
         self.push(Output::Stop);
         self.command.kill_keeper_at = Some(self.now + self.plan.grace + KEEPER_LATE);
@@ -23,14 +25,14 @@ impl Tenancy {
         let again = std::mem::replace(&mut self.asked, true);
         match (self.command.is_there, self.phase) {
             (true, Phase::Owning) => self.stop_command(),
-            // Asked twice: at once.
+            // A second request kills the command immediately.
             (true, Phase::Stopping | Phase::Losing) => {
                 self.push(Output::Kill);
                 let soon = self.now + KEEPER_LATE;
                 let due = self.command.kill_keeper_at;
                 self.command.kill_keeper_at = Some(due.map_or(soon, |due| due.min(soon)));
             }
-            // Asked twice, and the disk does not answer: it is left as it is.
+            // On a second request while the disk does not respond, abandon the release.
             (false, Phase::Releasing) if again => self.past.left = true,
             (true, Phase::Contending | Phase::Releasing) | (false, _) => self.release(),
         }
@@ -46,17 +48,18 @@ impl Tenancy {
         }
         let is_wanted = unproved && self.phase == Phase::Owning;
         if is_wanted && self.command.starts < STARTS_MAX {
-            // The host was busy until the proof that its keeper had was too old. There is a newer one.
+            // The host was so busy that the keeper's proof expired. Retry with the newer proof.
             return self.start_command();
         }
-        // Asked to stop before it was started, it is one that never ran.
+        // If a stop was requested before the start, the command simply never ran.
         if !unproved || self.phase != Phase::Stopping {
             self.past.not_started = Some(errno);
         }
         self.command_ended();
     }
 
-    /// The keeper is at work; what does not die hangs in the kernel, and would not die without it either.
+    /// Cancels the keeper's deadline, because the keeper is evidently working. A process that
+    /// survives KILL hangs in the kernel, and killing the keeper would not help.
     pub(super) fn killing(&mut self) {
         if self.phase == Phase::Stopping {
             self.command.kill_keeper_at = None;

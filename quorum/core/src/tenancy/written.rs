@@ -1,32 +1,35 @@
-//! Where the transactions of one term stand in the log, and what may come next there.
+//! Tracks where one term's transactions are in the log, and what may be appended next.
 //!
-//! A driver writes the bytes. It asks here before it appends a record and before it stores a checkpoint, and tells what has come of that.
+//! A driver writes the bytes. It consults this module before it appends a record or stores a
+//! checkpoint, and reports the result.
 //!
 //! Invariants:
-//! * after a record for which there was no room nothing is appended before that one comes again;
-//! * nothing follows the record with which the cluster goes to another disk;
-//! * a checkpoint stands at the record that it goes up to. One that is ahead of the whole log takes its place: a new owner knows
-//!   more than the disk has.
+//! * After a record is rejected for lack of space, nothing is appended until that record is
+//!   resubmitted.
+//! * Nothing follows the record that moves the cluster to another disk.
+//! * A checkpoint is placed at the last record that it covers. A checkpoint that is ahead of the
+//!   whole log replaces the log, which happens when a new owner has more than the disk.
 
 use super::disks::ends_log;
 use crate::database::Transaction;
 use crate::ids::Position;
 use std::collections::VecDeque;
 
-/// The log of one term, beside its bytes. `P` is a place as the log counts them.
+/// The bookkeeping for one term's log. `P` is the log's own type for a record's location.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Written<P> {
-    /// The transactions of this term, and the last one before it.
+    /// The locations of this term's transactions, and of the last one before the term.
     places: VecDeque<(Position, P)>,
-    /// Nothing is appended before this one comes again.
+    /// The transaction that did not fit. Nothing is appended until it is resubmitted.
     no_room_for: Option<Position>,
-    /// The disk that the log is on, if the cluster may go from it to another one.
+    /// The disk that has the log, if the cluster may move from it to another disk.
     wwid: Option<String>,
     has_left: bool,
 }
 
 impl<P: Copy> Written<P> {
-    /// A log that was just claimed: this is the last transaction in it, and where it stands.
+    /// Creates the state for a newly claimed log. `last` is its last transaction's position and
+    /// location.
     #[must_use]
     pub fn new(last: (Position, P), wwid: Option<String>) -> Self {
         Self {
@@ -37,14 +40,14 @@ impl<P: Copy> Written<P> {
         }
     }
 
-    /// May this transaction be appended now?
+    /// Returns whether the transaction may be appended now.
     #[must_use]
     pub fn takes(&self, transaction: &Transaction) -> bool {
         let position = transaction.position;
         !self.has_left && self.no_room_for.is_none_or(|first| first == position)
     }
 
-    /// It was appended there.
+    /// Records that the transaction was appended at `place`.
     pub fn appended(&mut self, transaction: &Transaction, place: P) {
         self.no_room_for = None;
         self.places.push_back((transaction.position, place));
@@ -52,18 +55,20 @@ impl<P: Copy> Written<P> {
         self.has_left = own.is_some_and(|own| ends_log(own, transaction));
     }
 
-    /// There was no room for it.
+    /// Records that the transaction did not fit.
     pub fn has_no_room_for(&mut self, transaction: &Transaction) {
         self.no_room_for = Some(transaction.position);
     }
 
-    /// The cluster has gone to another disk: the log is closed as soon as its last record is durable.
+    /// Returns whether the cluster has moved to another disk. If so, the log is closed once its
+    /// last record is durable.
     #[must_use]
     pub const fn has_left(&self) -> bool {
         self.has_left
     }
 
-    /// Where a checkpoint of everything up to this transaction stands; none when no such transaction is in the log.
+    /// Returns the location for a checkpoint up to `upto`, or `None` if the log has no such
+    /// transaction.
     pub fn place_of(&mut self, upto: Position) -> Option<P> {
         while self.places.get(1).is_some_and(|(next, _)| *next <= upto) {
             self.places.pop_front();
@@ -112,7 +117,7 @@ mod tests {
         assert_eq!(written.place_of(at(4)), Some(31));
         assert_eq!(written.place_of(at(3)), None, "it is gone");
         assert_eq!(written.place_of(at(5)), Some(32));
-        // A new owner brings what the disk has lost.
+        // A new owner restores transactions that the disk has lost.
         assert_eq!(written.place_of(at(9)), Some(32));
         written.appended(&change(10, Vec::new()), 33);
         assert_eq!(written.place_of(at(10)), Some(33));

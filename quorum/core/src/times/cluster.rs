@@ -1,13 +1,13 @@
-//! The waiting times of a cluster: heartbeats, leases, and what depends on them.
+//! The timing of a cluster: heartbeats, leases, and the timeouts derived from them.
 //!
-//! They stand on the times of arbitration and are not among them. Those are part of every key and every log; these
-//! belong to the cluster's database.
+//! These times build on the arbitration times but are stored separately. The arbitration times are
+//! part of every key and every log, whereas the cluster times belong to the database.
 //!
-//! Letters beside those of arbitration: h heartbeat interval, k misses, L lease, n one-way delay of the network,
-//! q time to silence a group, p proof of ownership.
+//! Symbols, in addition to those of arbitration: h heartbeat interval, k missed heartbeats, L
+//! lease, n one-way network delay, q time to freeze a group, p age of the proof of ownership.
 //!
-//! A disk under SCSI-2 is reset for everybody by each challenge. So a silent owner is suspected there only after half a
-//! lease, and leases are longer.
+//! Under SCSI-2, each challenge resets the disk for all nodes. An unreachable owner is therefore
+//! suspected only after half a lease, and leases are longer.
 
 use super::{Inequality, Profile, Times};
 use crate::ids::Mode;
@@ -19,27 +19,28 @@ use std::time::Duration;
 pub struct ClusterTimes {
     /// The protocol of the quorum disk.
     pub mode: Mode,
-    /// The times of its arbitration.
+    /// The arbitration times of the quorum disk.
     pub arbitration: Times,
-    /// h: between two heartbeats.
+    /// h: the interval between heartbeats.
     pub heartbeat: Duration,
-    /// k: after so many intervals without a word a node is suspected.
+    /// k: the number of missed heartbeats after which a node is suspected.
     pub misses: u32,
-    /// L: what a proof of ownership is good for, from its age zero.
+    /// L: the lease duration, counted from the proof of ownership.
     pub lease: Duration,
-    /// n: the longest way of a message in good times.
+    /// n: the longest one-way message delay in normal operation.
     pub network_delay: Duration,
-    /// q with a cgroup: from the end of a lease until a group is silent.
+    /// q with a cgroup: the time from a lease's expiry until a group is frozen.
     pub freeze: Duration,
-    /// q by signals, on a host without the cgroup freezer.
+    /// q with signals: the same time on a host without the cgroup freezer.
     pub freeze_by_signals: Duration,
-    /// A node that has just booted looks for others for so long before it contends.
+    /// How long a node that has just booted looks for peers before it contends.
     pub discovery: Duration,
-    /// An address is asked for during this time before it is taken.
+    /// How long an address is probed for conflicts before it is taken.
     pub address_probe: Duration,
-    /// A frozen group that no grant decides about is ended after this.
+    /// How long a group may stay frozen without a grant that resolves it before the group is
+    /// terminated.
     pub frozen_at_most: Duration,
-    /// After a cold start groups wait at most so long for the node that they prefer.
+    /// The longest time that groups wait for their preferred node after a cold start.
     pub cold_start: Duration,
 }
 
@@ -48,7 +49,7 @@ const fn ms(milliseconds: u64) -> Duration {
 }
 
 impl ClusterTimes {
-    /// The times of a profile.
+    /// Returns the times of a profile.
     #[must_use]
     pub const fn of(profile: Profile, mode: Mode) -> Self {
         let arbitration = profile.times(mode);
@@ -99,13 +100,13 @@ impl ClusterTimes {
         }
     }
 
-    /// k·h: an owner that misses a member for this long gives it up.
+    /// Returns k·h, the time without heartbeats after which the owner considers a member lost.
     #[must_use]
     pub fn missed(&self) -> Duration {
         self.heartbeat * self.misses
     }
 
-    /// An owner that is not heard for this long is suspected.
+    /// Returns how long an owner must be unreachable before it is suspected.
     #[must_use]
     pub fn suspicion(&self) -> Duration {
         match self.mode {
@@ -114,7 +115,8 @@ impl ClusterTimes {
         }
     }
 
-    /// An owner whose proof is older than two defence rounds is suspected, however well it is heard.
+    /// Returns the proof age at which even a reachable owner is suspected: two defence rounds, or
+    /// longer under SCSI-2.
     #[must_use]
     pub fn old_proof(&self) -> Duration {
         match self.mode {
@@ -123,20 +125,23 @@ impl ClusterTimes {
         }
     }
 
-    /// After this long on one's own clock the span is surely over on every other node's: x(1 + rho)/(1 - rho), rounded up.
+    /// Returns how long to wait on the local clock until `span` has certainly elapsed on every
+    /// other node's: x(1 + rho)/(1 - rho), rounded up.
     #[must_use]
     pub fn elsewhere(&self, span: Duration) -> Duration {
         let rho = u128::from(self.arbitration.drift_ppm.min(999_999));
         nanos((span.as_nanos() * (1_000_000 + rho)).div_ceil(1_000_000 - rho))
     }
 
-    /// What is surely not over on one's own clock when the span is over on another's: x(1 - rho)/(1 + rho), rounded down.
+    /// Returns the least time that elapses on the local clock while `span` elapses on another
+    /// node's: x(1 - rho)/(1 + rho), rounded down.
     fn here(&self, span: Duration) -> Duration {
         let rho = u128::from(self.arbitration.drift_ppm.min(999_999));
         nanos(span.as_nanos() * (1_000_000 - rho) / (1_000_000 + rho))
     }
 
-    /// From the end of a node's lease until its groups are surely silent, by one's own clock.
+    /// Returns the time on the local clock from the expiry of a node's lease until its groups are
+    /// certainly frozen.
     #[must_use]
     pub fn stop(&self, by_signals: bool) -> Duration {
         self.elsewhere(if by_signals {
@@ -146,13 +151,14 @@ impl ClusterTimes {
         })
     }
 
-    /// How long the contenders may take before the next ones have their turn.
+    /// Returns how long contenders may try before the next ones have their turn.
     #[must_use]
     pub fn turn(&self) -> Duration {
         self.arbitration.takeover_at_most(1)
     }
 
-    /// Every inequality, held or not. Those of arbitration are checked by [`Times::check`].
+    /// Returns every inequality, whether or not it holds. [`Times::check`] covers those of
+    /// arbitration.
     #[must_use]
     pub fn check(&self) -> Vec<Inequality> {
         let a = &self.arbitration;
@@ -244,7 +250,7 @@ impl ClusterTimes {
         ]
     }
 
-    /// Do all inequalities hold, those of arbitration too?
+    /// Returns whether all inequalities hold, including those of arbitration.
     #[must_use]
     pub fn is_sound(&self) -> bool {
         self.arbitration.is_sound(self.mode) && self.check().iter().all(Inequality::holds)
@@ -270,7 +276,7 @@ mod tests {
         }
     }
 
-    /// One clock may be fast and the other slow at once: a single allowance is too little.
+    /// One clock may be fast while the other is slow, so allowing for drift once is not enough.
     #[test]
     fn a_span_on_another_clock_allows_for_two_wrong_clocks() {
         let times = ClusterTimes::of(Profile::Default, Mode::Persistent);

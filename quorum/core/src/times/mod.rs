@@ -1,28 +1,28 @@
-//! The waiting times of arbitration, and the inequalities that make them safe.
+//! The timing of arbitration, and the inequalities that make it safe.
 //!
-//! A set of [`Times`] is in force on every node of a cluster and part of every key, so nodes with other
-//! times look foreign to each other. [`Times::check`] gives every inequality as a value with its slack;
-//! a driver refuses a set that breaks one. Nothing here measures: the figures of a disk and of a host
-//! come in from outside.
+//! All nodes of a cluster use the same [`Times`]. The times are part of every key, so nodes with
+//! different times treat each other as foreign. [`Times::check`] returns every inequality with its
+//! slack, and a driver rejects times that violate one. This module measures nothing: the caller
+//! supplies the figures for the disk and the host.
 //!
-//! Letters, as in the design: d defend interval, j worst lateness, l round trip, c bound on a command,
-//! m keys that a round may have to remove (SCSI-2: attentions to drain), rho clock drift, w challenge
-//! wait, s self-stop age, q time to stop, g settle, R reset recovery.
+//! Symbols, as in the design: d defend interval, j worst lateness, l round trip, c command timeout,
+//! m keys that a round may have to remove (SCSI-2: unit attentions to drain), rho clock drift, w
+//! challenge wait, s self-stop age, q time to stop, g settle, R reset recovery.
 //!
-//! What m covers: every other node of the cluster has one key when it challenges, so that m = 4 is for five
-//! nodes that challenge with one path each and all at once; a challenger with several paths shares one key
-//! among them. In a larger cluster, or with leftovers of dead lives beside, a round may take longer than the
-//! inequalities say; the owner tells when it meets more keys than m. They are removed all the same.
+//! Every challenger has one key, which it shares among all its paths. m = 4 therefore covers a
+//! cluster of five nodes that all challenge at once, with one path each. In a larger cluster, or if
+//! dead incarnations have left keys behind, a round may take longer than the inequalities assume.
+//! The owner reports when it finds more than m keys, and still removes them all.
 //!
-//! | question | file |
+//! | topic | file |
 //! |---|---|
-//! | which inequalities there are, and what each protects | here |
-//! | the named sets | `profile` |
-//! | from a takeover target, or a profile, and what was measured, to times; or why not | `solve` |
-//! | heartbeats, leases, and what else a cluster waits for | `cluster` |
+//! | the inequalities, and what each protects | this one |
+//! | the named profiles | `profile` |
+//! | deriving times from a takeover target, and checking times against measurements | `solve` |
+//! | heartbeats, leases, and the cluster's other timeouts | `cluster` |
 //!
-//! Outside of it: a clock must run while its node can act. A hypervisor pause that stops the clock too
-//! is not covered by any time; there only the disk fences.
+//! The model assumes that a node's clock runs whenever the node can act. No timeout covers a
+//! hypervisor pause that also stops the clock. In that case only the disk fences the node.
 
 mod cluster;
 mod profile;
@@ -38,29 +38,31 @@ use std::time::Duration;
 /// The times in force on every node of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Times {
-    /// d: between the sends of two defence rounds.
+    /// d: the interval between sending two defence rounds.
     pub defend_interval: Duration,
     /// j: the worst lateness of the defender.
     pub lateness: Duration,
-    /// l: the worst round trip in good times.
+    /// l: the worst round trip in normal operation.
     pub round_trip: Duration,
-    /// c: the caller's bound on one command.
+    /// c: the caller's timeout for one command.
     pub command_bound: Duration,
-    /// m: keys that one round may have to remove (SCSI-2: attentions that it may have to drain).
+    /// m: the number of keys that one round may have to remove (SCSI-2: unit attentions to drain).
     pub removable_keys: u32,
     /// rho, in parts per million: the largest error of a clock's rate.
     pub drift_ppm: u32,
-    /// w: from a challenger's GOOD of REGISTER (SCSI-2: the last reset that it saw) to its look.
+    /// w: the time from a challenger's successful REGISTER (SCSI-2: the last reset that it saw) to
+    /// its check.
     pub challenge_wait: Duration,
     /// s: the age of the last clean round at which an owner stops itself.
     pub self_stop: Duration,
     /// q: the time that stopping takes.
     pub stop_time: Duration,
-    /// g: from the first clean round to `Owner`.
+    /// g: the time from the first clean round to `Owner`.
     pub settle: Duration,
-    /// R: SCSI-2, how long a reset disturbs the target.
+    /// R: how long a reset disturbs the target under SCSI-2.
     pub reset_recovery: Duration,
-    /// After one wait, times the node's place in the order: when a loser contends again.
+    /// The stagger between losers. A loser contends again after one challenge wait plus this
+    /// interval multiplied by its place in the node order.
     pub rechallenge_interval: Duration,
 }
 
@@ -69,20 +71,20 @@ pub struct Times {
 pub struct Inequality {
     /// A short name.
     pub name: &'static str,
-    /// In the design's letters.
+    /// The formula, in the design's symbols.
     pub formula: &'static str,
-    /// What goes wrong when it does not hold.
+    /// The property that the inequality protects.
     pub protects: &'static str,
     /// The left side's value.
     pub left: Duration,
     /// The right side's value.
     pub right: Duration,
-    /// Equal is not enough.
+    /// Whether `left` must be strictly less than `right`.
     pub strict: bool,
 }
 
 impl Inequality {
-    /// Does it hold?
+    /// Returns whether the inequality holds.
     #[must_use]
     pub fn holds(&self) -> bool {
         if self.strict {
@@ -92,7 +94,7 @@ impl Inequality {
         }
     }
 
-    /// How much room is left, in microseconds; negative when it does not hold.
+    /// Returns the slack in microseconds, which is negative if `left` exceeds `right`.
     #[must_use]
     pub fn slack_us(&self) -> i64 {
         let micros = |span: Duration| i64::try_from(span.as_micros()).unwrap_or(i64::MAX);
@@ -101,7 +103,7 @@ impl Inequality {
 }
 
 impl Times {
-    /// Every inequality of the mode, held or not.
+    /// Returns every inequality for `mode`, whether or not it holds.
     #[must_use]
     pub fn check(&self, mode: Mode) -> Vec<Inequality> {
         let mut list = vec![
@@ -157,14 +159,15 @@ impl Times {
         list
     }
 
-    /// Do all inequalities of the mode hold?
+    /// Returns whether all inequalities for `mode` hold.
     #[must_use]
     pub fn is_sound(&self, mode: Mode) -> bool {
         self.check(mode).iter().all(Inequality::holds)
     }
 
-    /// When the dead owner's disk is taken, at the latest, by a waiting contender: it may have lost one
-    /// challenge just before, waits its turn as the `order`-th node, and then a whole wait.
+    /// Returns the longest time until a waiting contender takes a dead owner's disk. In the worst
+    /// case it has just lost a challenge, waits for its turn as the `order`-th node, and then waits
+    /// a full challenge wait.
     #[must_use]
     pub fn takeover_at_most(&self, order: u32) -> Duration {
         self.challenge_wait * 2
@@ -174,18 +177,20 @@ impl Times {
             + self.settle
     }
 
-    /// How many answers in a row lengthen the patience of a SCSI-2 contender.
+    /// Maximum number of consecutive defeats that increase a SCSI-2 contender's backoff.
     pub(crate) const ANSWERS_MAX: u32 = 2;
 
-    /// SCSI-2: how long a contender leaves the disk alone after a living owner has answered its reset, `earlier` times before in a
-    /// row.
+    /// Returns how long a SCSI-2 contender backs off after a live owner has defended against its
+    /// reset. `earlier` is the number of consecutive defeats before this one.
     pub(crate) fn patience(&self, earlier: u32) -> Duration {
         self.challenge_wait * (4 << earlier.min(Self::ANSWERS_MAX))
     }
 
-    /// SCSI-2: how much longer than [`Self::takeover_at_most`] it may take until a dead owner's disk is taken, if its reservation
-    /// stays and every contender has been answered again and again while it lived. Each of them opens the disk once in so
-    /// long, for a defend interval at most.
+    /// Returns the longest SCSI-2 backoff.
+    ///
+    /// A takeover may exceed [`Self::takeover_at_most`] by this much if the dead owner's
+    /// reservation persists and that owner had defeated every contender repeatedly. Once per
+    /// backoff, each contender's reset leaves the disk unreserved for at most one defend interval.
     #[must_use]
     pub fn longest_patience(&self) -> Duration {
         self.patience(Self::ANSWERS_MAX)
@@ -210,22 +215,23 @@ impl Times {
         }
     }
 
-    /// (2d + j)(1 + rho): two rounds by the slowest clock, the second one late.
+    /// Returns (2d + j)(1 + rho): two rounds on the slowest clock, with the second one late.
     fn two_rounds(&self) -> Duration {
         self.stretched(self.defend_interval * 2 + self.lateness)
     }
 
-    /// t(1 + rho), rounded up.
+    /// Returns t(1 + rho), rounded up.
     fn stretched(&self, span: Duration) -> Duration {
         span + drift(span, self.drift_ppm)
     }
 
-    /// t(1 - rho), rounded down.
+    /// Returns t(1 - rho), rounded down.
     fn shrunk(&self, span: Duration) -> Duration {
         span.saturating_sub(drift(span, self.drift_ppm))
     }
 
-    /// Every field, in a fixed order and byte order: what the cluster tag sums up, and a quorum log keeps.
+    /// Encodes all fields in a fixed order and byte order. The cluster tag is a checksum that
+    /// covers these bytes, and a quorum log stores them.
     #[must_use]
     pub fn to_bytes(self) -> Vec<u8> {
         let spans = [
@@ -249,7 +255,7 @@ impl Times {
         bytes
     }
 
-    /// What [`Self::to_bytes`] made of them; `None` of anything else.
+    /// Decodes the output of [`Self::to_bytes`]. Returns `None` for any other input.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let mut words = bytes.chunks_exact(16);
@@ -290,7 +296,7 @@ impl Times {
     }
 }
 
-/// The largest error of a clock over this span, rounded up.
+/// Returns the largest clock error over `span`, rounded up.
 fn drift(span: Duration, ppm: u32) -> Duration {
     let nanos = (span.as_nanos() * u128::from(ppm)).div_ceil(1_000_000);
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
@@ -350,8 +356,9 @@ mod tests {
         );
     }
 
-    /// The smallest figures of the model: with d = 2, l = 1, j = 0 a wait that only just covers the
-    /// rounds is too short, one tick more is enough (facts: m=1 w=4 fails, 5 holds, without the lost round).
+    /// Uses the model's smallest values. With d = 2, l = 1 and j = 0, a wait that exactly covers
+    /// the rounds is too short, and one tick more is enough. (Without the lost round and with m =
+    /// 1, w = 4 fails and w = 5 holds.)
     #[test]
     fn a_wait_that_equals_the_rounds_is_refused_and_one_above_is_not() {
         let base = Times {

@@ -7,7 +7,8 @@ use std::time::Duration;
 /// A named set of times.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Profile {
-    /// The original's: 3 s between defences, 7 s challenge, 10 s before anything starts.
+    /// The times of the Windows 2000 Cluster Service: 3 s between defences, a 7 s challenge wait,
+    /// and 10 s before anything starts.
     Classic,
     /// A dead owner's disk is taken within 2.5 s.
     Default,
@@ -16,10 +17,10 @@ pub enum Profile {
 }
 
 impl Profile {
-    /// All of them, from slow to fast.
+    /// All profiles, from slow to fast.
     pub const ALL: [Self; 3] = [Self::Classic, Self::Default, Self::Fast];
 
-    /// The name that users type.
+    /// Returns the name that users type.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -29,14 +30,14 @@ impl Profile {
         }
     }
 
-    /// The profile with this name.
+    /// Returns the profile with this name.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|profile| profile.name() == name)
     }
 
-    /// The times of this profile. SCSI-2 settles longer: its reservation can vanish silently, so that
-    /// only `settle` keeps what the disk cannot fence apart.
+    /// Returns the times of this profile. SCSI-2 needs a longer settle time: its reservation can
+    /// vanish unnoticed, so only `settle` keeps two owners from running unfenced work at once.
     #[must_use]
     pub const fn times(self, mode: Mode) -> Times {
         let times = match self {

@@ -1,119 +1,120 @@
-//! From a takeover target and what was measured to a set of times, or the reason why there is none.
+//! Derives a set of times from a takeover target and measurements, or explains why none exists.
 //!
-//! The one free choice is the defend interval d; everything else follows from it:
+//! The only free variable is the defend interval d, from which everything else follows:
 //!
 //! ```text
-//!   c = d - j - (1 + m)·l, and a little less        bounded-round
+//!   c = d - j - (1 + m)·l, minus a margin           bounded-round
 //!   s > (2d + j)(1 + rho) + (2 + m)·l               owner-survives-a-lost-round
-//!   w > what live-owner-defends and retake-comes-first ask for
-//!   g > what deposed-stops-first asks for
+//!   w > the minimum for live-owner-defends and retake-comes-first
+//!   g > the minimum for deposed-stops-first
 //!   takeover = 2w + turn + (4 + m)·l + R + g        grows with d
 //! ```
 //!
-//! The longest d whose takeover is within the target is the answer: it loads the disk least and leaves the
-//! longest bound on a command. The shortest sensible d has a bound of `TRIPS_MIN` round trips; when even its
-//! takeover is too long the target is refused, and the one figure is named that would have to be better.
+//! The solution is the longest d that meets the takeover target, because it loads the disk least
+//! and allows the longest command timeout. The shortest sensible d gives a timeout of `TRIPS_MIN`
+//! round trips. If even that misses the target, the error names the one figure that would have to
+//! improve.
 //!
-//! Every strict inequality is given room: a hundredth of what it must exceed, and at least a millisecond.
+//! Every strict inequality gets a margin of 1 % of the value to exceed, and at least a millisecond.
 //!
-//! What never happens here: nothing is measured, and nothing depends on the node. The times are part of every
-//! key of a cluster, so all its nodes must come to the same ones: they solve from the same allowances, and a
-//! node whose own disk or host is worse than those is refused by [`admit`].
+//! This module measures nothing, and its results do not depend on the node. The times are part of
+//! every key of a cluster, so all nodes must compute the same ones. They solve from the same
+//! allowances, and [`admit`] rejects a node whose own disk or host is too slow for the result.
 
 use super::{Inequality, Times};
 use crate::ids::Mode;
 use std::time::Duration;
 
-/// The bound on a command is at least so many of the round trips that are allowed for.
+/// Minimum command timeout, as a multiple of the allowed round trip.
 const TRIPS_MIN: u32 = 4;
-/// A cluster has at most so many nodes: their numbers have eight bits, and 0 is none.
+/// Maximum number of nodes in a cluster. Node numbers have eight bits, and 0 is not used.
 const NODES_MAX: u32 = 255;
-/// After so many nodes the order in which losers contend again starts over.
+/// Number of nodes after which the order in which losers contend again wraps around.
 const TURNS: u32 = 16;
-/// Clocks that are further apart are broken, and not slow.
+/// Maximum clock drift, in parts per million. A clock that drifts more is considered broken.
 const DRIFT_PPM_MAX: u32 = 100_000;
-/// Longer than anybody waits for a takeover; it bounds every sum below.
+/// Upper limit for a takeover target, far above any practical value. It bounds every sum below.
 const TAKEOVER_MAX: Duration = Duration::from_secs(24 * 3600);
 const MILLISECOND: Duration = Duration::from_millis(1);
 
-/// What is wanted of a set of times, and what they must allow for.
+/// The requirements and allowances that a set of times must satisfy.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Demand {
     /// The protocol.
     pub mode: Mode,
-    /// A dead owner's disk has its next `Owner` within this.
+    /// The longest time from an owner's death to the next node's `Owner` event.
     pub takeover: Duration,
-    /// l: the worst round trip in good times that is allowed for.
+    /// l: the worst round trip to allow for in normal operation.
     pub round_trip: Duration,
-    /// j: the worst lateness of a host's timers that is allowed for.
+    /// j: the worst lateness of a host's timers to allow for.
     pub lateness: Duration,
     /// R: how long a reset disturbs the target.
     pub reset_recovery: Duration,
     /// q: how long a deposed node takes to stop what the disk cannot fence.
     pub stop_time: Duration,
-    /// rho, in parts per million.
+    /// rho: the clock drift, in parts per million.
     pub drift_ppm: u32,
-    /// How many nodes contend; each other one has a key that a round may have to remove.
+    /// The number of contending nodes. A round may have to remove one key for each other node.
     pub nodes: u32,
 }
 
-/// What was measured of one node's way to the disk, and of its host.
+/// Measurements of one node's path to the disk, and of its host.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Measured {
-    /// The slowest answer of the reading that a defence round makes.
+    /// The slowest response to the read that a defence round performs.
     pub round_trip: Duration,
-    /// The latest that one of the host's timers came.
+    /// The largest delay of one of the host's timers.
     pub lateness: Duration,
 }
 
-/// Why there are no such times, or why this disk or host cannot live by them.
+/// Why no suitable times exist, or why this disk or host cannot meet them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum Unsolvable {
-    /// The demand contradicts itself.
+    /// The requirements are contradictory.
     #[error("{0}")]
     Contradiction(&'static str),
-    /// The disk answers too slowly: with everything else as it is, this is the slowest round trip that would do.
+    /// The disk responds too slowly, given all the other figures.
     #[error(
         "the disk is too slow: its round trip is {} and may be {} at most", words(*.round_trip), words(*.at_most)
     )]
     DiskTooSlow {
-        /// As it is.
+        /// The actual round trip.
         round_trip: Duration,
-        /// The slowest that would do, in whole microseconds.
+        /// The longest acceptable round trip, in whole microseconds.
         at_most: Duration,
     },
-    /// The host's timers come too late: this is the latest that would do.
+    /// The host's timers fire too late.
     #[error(
         "the host is too late: its timers come up to {} late, and may {} at most", words(*.lateness), words(*.at_most)
     )]
     HostTooLate {
-        /// As it is.
+        /// The actual lateness.
         lateness: Duration,
-        /// The latest that would do, in whole microseconds.
+        /// The largest acceptable lateness, in whole microseconds.
         at_most: Duration,
     },
-    /// Stopping takes too long: this is the longest that would do.
+    /// Stopping takes too long.
     #[error("stopping takes {}, and may take {} at most", words(*.stop_time), words(*.at_most))]
     StopTooSlow {
-        /// As it is.
+        /// The actual stop time.
         stop_time: Duration,
-        /// The longest that would do, in whole microseconds.
+        /// The longest acceptable stop time, in whole microseconds.
         at_most: Duration,
     },
-    /// No single figure explains it: together they allow this at best.
+    /// The target is too short, and no single figure is to blame.
     #[error("the shortest takeover that these figures allow is {}", words(*.least))]
     TooFast {
         /// The shortest takeover that is possible.
         least: Duration,
     },
-    /// An inequality does not hold even with a disk and a host that take no time.
+    /// An inequality does not hold even with zero round trip and zero lateness.
     #[error("{} does not hold: {}", .0.name, .0.formula)]
     Broken(Inequality),
 }
 
 impl Demand {
-    /// The allowances that go with a target when nothing else is said, in the proportions of the profile
-    /// `default`: every node that names the same target comes to the same times.
+    /// Returns the default allowances for a takeover target, in the proportions of the `default`
+    /// profile. Every node with the same target gets the same times.
     #[must_use]
     pub fn for_takeover(mode: Mode, takeover: Duration) -> Self {
         let share = |part: u32, least: u64, most: u64| {
@@ -132,10 +133,10 @@ impl Demand {
         }
     }
 
-    /// The times with the longest defend interval whose takeover is within the target.
+    /// Returns the times with the longest defend interval that meets the takeover target.
     ///
     /// # Errors
-    /// When there are none: what is wrong with the demand, or which figure stands in the way.
+    /// If no such times exist. The error names the contradiction or the limiting figure.
     pub fn solve(&self) -> Result<Times, Unsolvable> {
         self.contradiction()
             .map_or(Ok(()), |what| Err(Unsolvable::Contradiction(what)))?;
@@ -143,7 +144,8 @@ impl Demand {
         if self.takeover_of(&shortest) > self.takeover {
             return Err(self.what_stands_in_the_way());
         }
-        // Whole milliseconds above the shortest interval: `low` is possible, `high` is not.
+        // Binary search over whole milliseconds above the shortest interval. `low` is feasible and
+        // `high` is not.
         let interval = |steps: u128| {
             let nanos = (MILLISECOND.as_nanos() * steps).min(u128::from(u64::MAX));
             shortest.defend_interval
@@ -163,7 +165,7 @@ impl Demand {
         broken.map_or(Ok(times), |broken| Err(Unsolvable::Broken(broken)))
     }
 
-    /// When the last of these nodes owns a dead owner's disk, at the latest.
+    /// Returns the worst-case takeover time for the last node in the order.
     fn takeover_of(&self, times: &Times) -> Duration {
         times.takeover_at_most((self.nodes - 1).min(TURNS - 1))
     }
@@ -192,7 +194,7 @@ impl Demand {
         }
     }
 
-    /// The times with the shortest sensible defend interval.
+    /// Returns the times with the shortest sensible defend interval.
     fn shortest(&self) -> Times {
         let m = self.removable_keys();
         let round = self.lateness + self.round_trip * (1 + m);
@@ -204,7 +206,7 @@ impl Demand {
         (self.nodes - 1).max(1)
     }
 
-    /// Everything that follows from a defend interval.
+    /// Derives all times from a defend interval.
     fn times(&self, defend_interval: Duration) -> Times {
         let m = self.removable_keys();
         let mut times = Times {
@@ -240,7 +242,8 @@ impl Demand {
         times
     }
 
-    /// Which one figure, if it were better, would make the target possible; and how good it would have to be.
+    /// Finds a single figure whose improvement would make the target feasible, and the value that
+    /// it would need.
     fn what_stands_in_the_way(&self) -> Unsolvable {
         let possible = |demand: &Self| demand.takeover_of(&demand.shortest()) <= demand.takeover;
         let best = |change: &dyn Fn(Duration) -> Self, now: Duration, least: Duration| {
@@ -274,8 +277,8 @@ impl Demand {
 }
 
 impl Times {
-    /// These times on a disk and a host with these figures: the inequalities that count are those of the
-    /// times as they are, with what was measured in place of what they allow for.
+    /// Returns these times with the measured round trip and lateness in place of the allowances, so
+    /// that the inequalities can be checked for a real disk and host.
     #[must_use]
     pub fn on(&self, measured: &Measured) -> Self {
         Self {
@@ -285,7 +288,8 @@ impl Times {
         }
     }
 
-    /// The shortest span that is surely this long by a clock that runs too fast, in whole milliseconds.
+    /// Returns the shortest wait, in whole milliseconds, that lasts at least `span` even on a fast
+    /// clock.
     fn by_a_fast_clock(&self, span: Duration) -> Duration {
         let ppm = u128::from(self.drift_ppm);
         let nanos = (span.as_nanos() * 1_000_000).div_ceil(1_000_000 - ppm) + 1;
@@ -295,11 +299,12 @@ impl Times {
     }
 }
 
-/// May a node with this disk and this host live by these times? Both may be worse than the times allow for
-/// while every inequality holds; a command that takes longer than its bound never counts as answered.
+/// Checks whether a node with these measurements can use `times`. The disk and the host may exceed
+/// the allowances as long as every inequality holds. The round trip must not exceed the command
+/// timeout, because a late response never counts.
 ///
 /// # Errors
-/// What is too slow, and how slow it may be.
+/// Names the figure that is too slow, and its limit.
 pub fn admit(times: &Times, mode: Mode, measured: &Measured) -> Result<(), Unsolvable> {
     let sound = |round_trip, lateness| {
         let measured = Measured {
@@ -334,8 +339,8 @@ pub fn admit(times: &Times, mode: Mode, measured: &Measured) -> Result<(), Unsol
     broken.map_or(Ok(()), |broken| Err(Unsolvable::Broken(broken)))
 }
 
-/// The largest span from `least` to below `most`, in whole microseconds, for which it holds. It holds for all
-/// shorter ones.
+/// Returns the largest duration in `least..most`, in whole microseconds, for which `holds` is true.
+/// `holds` must also be true for all shorter durations.
 fn largest(least: Duration, most: Duration, holds: impl Fn(Duration) -> bool) -> Option<Duration> {
     if !holds(least) {
         return None;
@@ -354,7 +359,7 @@ fn largest(least: Duration, most: Duration, holds: impl Fn(Duration) -> bool) ->
     Some(at(low))
 }
 
-/// Surely above, with the room that every strict inequality is given.
+/// Adds the margin that every strict inequality gets, and rounds up.
 fn above(span: Duration) -> Duration {
     up_to_a_millisecond(span + room(span))
 }
@@ -368,7 +373,7 @@ fn up_to_a_millisecond(span: Duration) -> Duration {
     Duration::from_millis(u64::try_from(millis).unwrap_or(u64::MAX))
 }
 
-/// A span as a person reads it.
+/// Formats a duration for messages.
 fn words(span: Duration) -> String {
     let micros = span.as_micros();
     if micros < 10_000 && !micros.is_multiple_of(1000) {

@@ -1,10 +1,10 @@
-//! The owner's records between "appended" and "durable", and what happens when the log is full.
+//! Tracks the owner's records that are appended but not yet durable, and handles a full log.
 
 use super::record::Record;
 use crate::ids::Position;
 use std::collections::VecDeque;
 
-/// One record, and the digest of the newest state behind it.
+/// A record, and the digest of the state after it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Pending {
     pub(super) record: Record,
@@ -17,7 +17,7 @@ pub(super) struct Appended {
     pending: VecDeque<Pending>,
     bytes: usize,
     room: Room,
-    /// The log was full at this record before, and has had a checkpoint since.
+    /// The record at which the log was full, if a checkpoint has been stored since.
     tight: Option<Position>,
 }
 
@@ -25,37 +25,37 @@ pub(super) struct Appended {
 enum Room {
     #[default]
     Enough,
-    /// This record and those behind it are not in the log.
+    /// The log has rejected this record and all later ones.
     Full(Position),
 }
 
 /// What to do about a full log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Full {
-    /// Store a checkpoint now: everything before is durable.
+    /// Store a checkpoint now, because all earlier records are durable.
     Checkpoint,
-    /// Some records before are under way.
+    /// Wait for earlier records that are still in flight.
     Wait,
-    /// A checkpoint made no room for this one record.
+    /// The record does not fit even after a checkpoint.
     Hopeless,
 }
 
 impl Appended {
-    /// So many bytes may wait for a log that stands still.
+    /// Maximum number of bytes that may be queued for a stalled log.
     const BYTES_MAX: usize = 16 * 1024 * 1024;
 
     pub(super) const fn is_crowded(&self) -> bool {
         self.bytes > Self::BYTES_MAX
     }
 
-    /// Says whether it is for the log now.
+    /// Queues a record. Returns whether it should be sent to the log now.
     pub(super) fn push(&mut self, record: Record, digest: u64) -> bool {
         self.bytes += record.bytes().len();
         self.pending.push_back(Pending { record, digest });
         self.room == Room::Enough
     }
 
-    /// The next one that is durable.
+    /// Removes and returns the oldest record if it is at or before the durable position `upto`.
     pub(super) fn pop(&mut self, upto: Position) -> Option<Pending> {
         if self.pending.front()?.record.position() > upto {
             return None;
@@ -74,7 +74,7 @@ impl Appended {
         self.is_due().map_or(Full::Wait, |()| Full::Checkpoint)
     }
 
-    /// Is the log full, and everything in it durable?
+    /// Returns `Some` if the log is full and all its records are durable.
     pub(super) fn is_due(&self) -> Option<()> {
         let Room::Full(first) = self.room else {
             return None;
@@ -82,7 +82,8 @@ impl Appended {
         (self.pending.front()?.record.position() == first).then_some(())
     }
 
-    /// The log has a checkpoint of everything up to here: what it did not take, from the first on.
+    /// Handles a checkpoint up to `upto`. Returns the records that the log had rejected, oldest
+    /// first.
     pub(super) fn again(&mut self, upto: Position) -> Vec<Record> {
         let Room::Full(first) = std::mem::take(&mut self.room) else {
             return Vec::new();
@@ -93,7 +94,7 @@ impl Appended {
         again.map(|pending| pending.record.clone()).collect()
     }
 
-    /// The digest of the newest state behind the record at this position.
+    /// Returns the digest of the state after the record at `position`.
     pub(super) fn digest_at(&self, position: Position) -> Option<u64> {
         let mut pending = self.pending.iter();
         let found = pending.find(|pending| pending.record.position() == position);

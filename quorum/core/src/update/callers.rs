@@ -1,4 +1,5 @@
-//! Who waits for an answer: first until it is durable, then until the owner's proof runs, then until it is everywhere.
+//! Tracks callers that await a reply. A caller waits until its change is durable, then until the
+//! owner has a valid proof, and then until the change is applied on every node.
 
 use super::guards::{Guard, Guards};
 use super::output::{Caller, Output, Reply};
@@ -7,17 +8,19 @@ use crate::ids::{NodeNumber, Position};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// Until when each other node of the database may still answer with something older: the latest end of its grants.
+/// For each other node in the database, the latest expiry of its grants. Until then the node may
+/// serve stale reads.
 pub type Book = BTreeMap<NodeNumber, Instant>;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Callers {
-    /// By the place of the record that answers them, in the order in which they came.
+    /// Callers whose records are not durable yet, keyed by the record's index and then by arrival
+    /// order.
     waiting: BTreeMap<(u64, u64), Waiting>,
     came: u64,
-    /// Their answers are durable.
+    /// Callers whose replies are durable but not yet sent.
     answered: VecDeque<(Waiting, Reply)>,
-    /// They have their answers.
+    /// Callers that have their reply and wait for the change to be applied on every node.
     everywhere: BTreeMap<(Position, u64), (Caller, Arc<Book>)>,
 }
 
@@ -28,7 +31,7 @@ pub(super) struct Waiting {
 }
 
 impl Callers {
-    /// So many may wait.
+    /// Maximum number of waiting callers.
     const MOST: usize = 65_536;
 
     pub(super) fn is_crowded(&self) -> bool {
@@ -40,7 +43,7 @@ impl Callers {
         self.waiting.insert((place, self.came), who);
     }
 
-    /// This record is durable: whoever waits for it is answered.
+    /// Queues replies for the callers that were waiting for this record to be durable.
     pub(super) fn durable(&mut self, place: u64, reply: impl Fn() -> Reply) {
         while let Some(first) = self.waiting.first_entry()
             && first.key().0 <= place
@@ -53,7 +56,7 @@ impl Callers {
         self.answered.push_back((who, reply));
     }
 
-    /// The owner's proof runs: the answers go out.
+    /// Sends the queued replies. The owner's proof must be valid.
     pub(super) fn tell(&mut self, book: &Arc<Book>, outputs: &mut VecDeque<Output>) {
         for (Waiting { caller, everywhere }, reply) in self.answered.drain(..) {
             if let (true, Reply::Done { position, .. }) = (everywhere, &reply) {
@@ -65,7 +68,8 @@ impl Callers {
         }
     }
 
-    /// Tells whose changes are everywhere by now. `applied` is what each node has reported.
+    /// Notifies the callers whose changes are now applied on every node. `applied` returns each
+    /// node's reported position.
     pub(super) fn spread(
         &mut self,
         now: Instant,
@@ -86,7 +90,7 @@ impl Callers {
         }
     }
 
-    /// When the first change is everywhere at the latest.
+    /// Returns the latest time at which the oldest change counts as applied on every node.
     pub(super) fn next_deadline(
         &self,
         applied: impl Fn(NodeNumber) -> Position,
@@ -96,7 +100,7 @@ impl Callers {
         behind.map(|(_, end)| *end).max()
     }
 
-    /// Everybody who still waits for something.
+    /// Returns all callers that are still waiting.
     pub(super) fn left(self) -> Vec<Caller> {
         let waiting = self.waiting.into_values().map(|who| who.caller);
         let answered = self.answered.into_iter().map(|(who, _)| who.caller);

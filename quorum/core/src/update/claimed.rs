@@ -1,11 +1,12 @@
-//! A node that has the disk, and does not give orders yet.
+//! The states of a node that holds the disk but does not order changes yet.
 //!
 //! ```text
-//!   Claimed ──holds its own copy, and those of members, against the log──► begin
-//!   Opening ──what the log had lost, then its epoch, become durable──────► Ordering
+//!   Claimed ──compares its own and the members' replicas with the log──► begin
+//!   Opening ──the restored records, then its epoch, become durable─────► Ordering
 //! ```
 //!
-//! The order is the rule: nothing of a new epoch may take the place of a record that the disk has lost and somebody still has.
+//! This sequence ensures that a new epoch never replaces a record which the disk has lost but some
+//! node still has.
 
 use super::callers::{Book, Callers};
 use super::contradiction::{Contradiction, contradicts};
@@ -24,40 +25,42 @@ use crate::views::Cluster;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// Has claimed and replayed the log.
+/// The state of a node that has claimed and replayed the log.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Claimed {
     me: NodeNumber,
     cluster: ClusterId,
     guards: Guards,
-    /// What the log gives.
+    /// The state replayed from the log.
     log: Copy,
-    /// This node's own copy, when the log does not have all of it.
+    /// This node's own replica, if the log does not contain all of it.
     own: Option<Copy>,
-    /// Else it has followed the last owner of this log.
+    /// Whether the log contains this node's replica, and the node followed the log's last owner.
     has_followed: bool,
-    /// The log with everything that it has lost and somebody still has.
+    /// The log's state plus all lost records that some node still has.
     newest: Database,
-    /// Nobody remembers one by one what the log lacks: it gets this copy whole, and `lost` behind that.
+    /// A replica to write to the log as a snapshot, because no node has the missing records
+    /// individually. `lost` follows it.
     whole: Option<Copy>,
     lost: Vec<Record>,
     reports: BTreeMap<NodeNumber, Report>,
     asked: BTreeSet<NodeNumber>,
-    /// These were asked, and have nothing that the newest state lacks and can be followed by.
+    /// The members that were asked and have no records that extend the newest state.
     have_no_more: BTreeSet<NodeNumber>,
     outputs: VecDeque<Output>,
 }
 
-/// The log is another cluster's.
+/// The log belongs to another cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the log belongs to cluster {0}")]
 pub struct ForeignLog(pub ClusterId);
 
 impl Claimed {
-    /// `log` is what replaying gave, `own` the copy that this node had as a member.
+    /// Creates the state from the replayed `log` and from `own`, the replica that this node had as
+    /// a member.
     ///
     /// # Errors
-    /// [`ForeignLog`].
+    /// [`ForeignLog`] if the log belongs to another cluster.
     pub fn new(
         me: NodeNumber,
         cluster: ClusterId,
@@ -89,13 +92,15 @@ impl Claimed {
         Ok(claimed)
     }
 
-    /// This stays the node's copy until its epoch is durable, although the log has all of it.
+    /// Keeps `own` as the node's replica until its epoch is durable, even though the log contains
+    /// all of it.
     pub(crate) fn keep(&mut self, own: Copy) {
         self.own.get_or_insert(own);
     }
 
     fn compare(&mut self, own: Copy) {
-        // Members are held to the digests in it.
+        // Members are checked against the tail's digests, so only an intact replica may supply
+        // them.
         if own.database.is_sound() {
             self.log.tail.prepend(&own.tail);
         }
@@ -112,7 +117,7 @@ impl Claimed {
         self.own = Some(own);
     }
 
-    /// Goes on from this copy, if that has everything of the newest state and more.
+    /// Continues from this replica if it strictly extends the newest state.
     fn restore_whole(&mut self, copy: Copy) {
         let is_later = copy.position() > self.newest.position();
         let has_all = is_later && copy.database.includes(self.newest.standing());
@@ -123,7 +128,7 @@ impl Claimed {
         }
     }
 
-    /// Takes what follows the newest record, and skips the rest.
+    /// Applies the records that follow the newest one, and skips the rest.
     fn restore<'a>(&mut self, records: impl Iterator<Item = &'a Record>) {
         if !self.guards.stands(Guard::LostRecordsAreAppendedAgain) {
             return;
@@ -135,29 +140,30 @@ impl Claimed {
         }
     }
 
-    /// What is to be done next.
+    /// Returns the next output.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// The last transaction that the log has, or has lost and this node still knows.
+    /// Returns the position of the last transaction that is in the log, or that the log has lost
+    /// but this node knows.
     #[must_use]
     pub const fn newest(&self) -> Position {
         self.newest.position()
     }
 
-    /// The same state.
+    /// Returns the database at the newest position.
     pub(crate) const fn newest_state(&self) -> &Database {
         &self.newest
     }
 
-    /// What this node knows to be durable: its own copy, or the log.
+    /// Returns the state that this node knows to be durable: its own replica, or the log.
     #[must_use]
     pub fn copy(&self) -> &Copy {
         self.own.as_ref().unwrap_or(&self.log)
     }
 
-    /// A parcel has come from this node.
+    /// Handles a replication message from node `from`.
     pub fn receive(&mut self, from: NodeNumber, parcel: &Parcel) {
         match parcel {
             Parcel::Report(report) => {
@@ -169,7 +175,7 @@ impl Claimed {
                 self.restore(records.0.iter());
                 self.has_answered(from, before);
             }
-            // It does not remember them one by one any more.
+            // The member no longer has the individual records.
             Parcel::Snapshot(Snapshot { database, .. }) if self.asked.remove(&from) => {
                 let before = self.newest.position();
                 if let Ok(database) = Database::from_bytes(&database.0)
@@ -187,7 +193,7 @@ impl Claimed {
         }
     }
 
-    /// A member has sent what it has behind this position.
+    /// Handles a member's reply with its records after position `before`.
     fn has_answered(&mut self, node: NodeNumber, before: Position) {
         if self.newest.position() == before {
             self.have_no_more.insert(node);
@@ -196,7 +202,7 @@ impl Claimed {
         }
     }
 
-    /// Asks a member for what the log does not have.
+    /// Asks a member for the records that the log lacks.
     fn ask(&mut self, node: NodeNumber) {
         let ahead = self
             .reports
@@ -210,24 +216,27 @@ impl Claimed {
         }
     }
 
-    /// The connection to this node has ended.
+    /// Handles the loss of the connection to `node`.
     pub fn gone(&mut self, node: NodeNumber) {
         self.reports.remove(&node);
         self.asked.remove(&node);
     }
 
-    /// May this member, whose copy is so far, have more than the log, and has not sent it yet?
+    /// Returns whether a member whose replica is at `applied` may still send records that the log
+    /// lacks.
     #[must_use]
     pub fn expects(&self, node: NodeNumber, applied: Position) -> bool {
         let is_ahead = applied > self.newest.position();
         self.asked.contains(&node) || is_ahead && !self.have_no_more.contains(&node)
     }
 
-    /// Is there a copy of which nobody but a person can say whether it counts, or the log? A copy that knows only an earlier quorum
-    /// disk is none: its node has missed what became of the cluster. `knows` tells that of each member.
+    /// Returns a conflict between a replica and the log that only an operator can resolve, if there
+    /// is one. A replica that knows only an earlier quorum disk is outdated rather than in
+    /// conflict. `knows` returns which disk each member knows.
     ///
-    /// Whoever has followed the last owner of this log chooses nothing when it goes on. Only a member that may still send something
-    /// newer counts then: else one machine with another history would stop all others at their next failover.
+    /// A node that followed this log's last owner makes no choice between histories by continuing.
+    /// It therefore considers only members that may still send newer records. Otherwise a single
+    /// machine with a different history would stop all others at their next failover.
     #[must_use]
     pub fn contradiction(
         &self,
@@ -255,14 +264,16 @@ impl Claimed {
         })
     }
 
-    /// This node does not have the disk any more.
+    /// Ends the claim because this node no longer holds the disk, and returns its replica.
     #[must_use]
     pub fn end(self) -> Copy {
         self.own.unwrap_or(self.log)
     }
 
-    /// Appends what the log has lost, and then its own epoch. `seen` is the highest epoch that the log's claim or any node that
-    /// is heard has seen, `mark` is random, and before `orders_from` an earlier owner may still give orders.
+    /// Appends the records that the log has lost, and then this node's epoch.
+    ///
+    /// `seen` is the highest epoch known from the log's claim or from any reachable node. `mark` is
+    /// random. An earlier owner may still order changes until `orders_from`.
     #[must_use]
     pub fn begin(
         self,
@@ -330,7 +341,7 @@ impl Claimed {
     }
 }
 
-/// Its epoch transaction is on its way to the log.
+/// The state of a node whose epoch transaction is being written to the log.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Opening {
     ordering: Ordering,
@@ -340,58 +351,60 @@ pub struct Opening {
     reports: BTreeMap<NodeNumber, Report>,
 }
 
-/// What became of an [`Opening`].
+/// The next state of an [`Opening`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(clippy::large_enum_variant, reason = "it is taken apart at once")]
 pub enum Opened {
-    /// Its epoch is not durable yet.
+    /// The epoch is not durable yet.
     NotYet(Opening),
-    /// It gives orders.
+    /// The epoch is durable, and the node now orders changes.
     Ordering(Ordering),
 }
 
 impl Opening {
-    /// What is to be done next.
+    /// Returns the next output.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.ordering.poll_output()
     }
 
-    /// What this node knows to be durable.
+    /// Returns the state that this node knows to be durable.
     #[must_use]
     pub fn copy(&self) -> &Copy {
         self.own.as_ref().unwrap_or(&self.ordering.copy)
     }
 
-    /// As that of [`Ordering`].
+    /// Handles a full log in the same way as [`Ordering`].
     pub fn full(&mut self, first: Position) {
         self.ordering.full(first);
     }
 
-    /// As that of [`Ordering`].
+    /// Handles a stored checkpoint in the same way as [`Ordering`].
     pub fn checkpointed(&mut self, upto: Position) {
         self.ordering.checkpointed(upto);
     }
 
-    /// A parcel has come from this node: a report is kept until this one gives orders.
+    /// Handles a replication message from node `from`. Reports are kept until this node orders
+    /// changes.
     pub fn receive(&mut self, from: NodeNumber, parcel: &Parcel) {
         if let Parcel::Report(report) = parcel {
             self.reports.insert(from, *report);
         }
     }
 
-    /// The connection to this node has ended.
+    /// Handles the loss of the connection to `node`.
     pub fn gone(&mut self, node: NodeNumber) {
         self.reports.remove(&node);
     }
 
-    /// The log has acknowledged everything up to here.
+    /// Records that the log has acknowledged everything up to `upto`.
     #[must_use]
     pub fn durable(mut self, now: Instant, upto: Position, book: &Book) -> Opened {
         self.ordering.durable(now, upto, book);
         if upto < self.begins {
             return Opened::NotYet(self);
         }
-        // The disk took its epoch, so the log was its own: what it found is true.
+        // The disk accepted the epoch, so this node really owned the log and its findings are
+        // valid.
         let mut ordering = self.ordering;
         ordering.outputs.extend(self.restored.map(Output::Found));
         let own = self
@@ -408,7 +421,8 @@ impl Opening {
         Opened::Ordering(ordering)
     }
 
-    /// The log's handle has ended, or this node owns the disk no more. Its own copy is as it was.
+    /// Aborts because the log handle has ended or this node no longer owns the disk. Returns the
+    /// node's own replica unchanged.
     #[must_use]
     pub fn end(self) -> Copy {
         let Ended { copy, .. } = self.ordering.end();

@@ -1,20 +1,23 @@
-//! Two histories of which neither has everything of the other.
+//! Detects diverged histories, where neither contains the other.
 //!
-//! A disk may lose its last records together with their owner. The next owner's epoch has a higher number than theirs all the same, since
-//! every claim of the log counts, and no claim is lost. So what a copy has of an earlier epoch was lost with the disk's last writes:
+//! A disk may lose its last records when their owner fails. The next owner's epoch is still higher,
+//! because every claim of the log counts and claims are never lost. A replica's extra records from
+//! an earlier epoch were therefore lost with the disk's last writes:
 //!
 //! ```text
-//!   log    6.1 … 6.19 │          │ 8.20 …          the copy 7.21 is of an epoch that the disk has lost
-//!   copy   6.1 … 6.19 │ 7.20 7.21
+//!   log      6.1 … 6.19 │          │ 8.20 …    7.21 is in an epoch that the disk has lost
+//!   replica  6.1 … 6.19 │ 7.20 7.21
 //!
-//!   log    3.1 … 3.30 │ 4.31 …                     the copy 7.50 is of later epochs: somebody has put an older copy of the disk
-//!   copy   3.1 … 3.30 │ 4.31 … 7.50                in its place, and the cluster has gone on from there
+//!   log      3.1 … 3.30 │ 4.31 …               7.50 is in a later epoch: the disk was replaced by
+//!   replica  3.1 … 3.30 │ 4.31 … 7.50          an older image, from which the cluster continued
 //! ```
 //!
-//! The first is mended without anybody. In the second nobody but a person can say which one counts.
+//! The first case is repaired automatically. In the second, only an operator can decide which
+//! history to keep.
 //!
-//! An owner begins its epoch above every one that anybody has seen, so the log above soon goes on with 8.32. That the epochs before 8 were
-//! never its own is noted with it: else the copy would look like one of lost writes from then on.
+//! An owner starts its epoch above every epoch that any node has seen, so the second log soon
+//! continues with 8.32. That transaction also records that the skipped epochs never belonged to
+//! this log. Otherwise the replica would look like a case of lost writes from then on.
 
 use super::guards::{Guard, Guards};
 use crate::database::{Database, Effect, Standing, Value};
@@ -23,15 +26,16 @@ use crate::ids::{Epoch, NodeNumber, Position};
 /// Two histories that contradict each other.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Contradiction {
-    /// How far the log on the quorum disk is.
+    /// The position of the log on the quorum disk.
     pub log: Position,
-    /// How far the copy is.
+    /// The position of the replica.
     pub copy: Position,
-    /// Whose copy that is.
+    /// The node that has the replica.
     pub node: NodeNumber,
 }
 
-/// Does a copy that stands there contradict this log? `since` is the epoch from which on the log would know every other one.
+/// Returns whether a replica at this position contradicts `log`. The log would know every epoch of
+/// its own history from `since` on.
 pub(super) fn contradicts(guards: Guards, log: &Database, since: Epoch, copy: Standing) -> bool {
     if log.includes(copy) || !guards.stands(Guard::PeopleChooseHistories) {
         return false;
@@ -39,13 +43,15 @@ pub(super) fn contradicts(guards: Guards, log: &Database, since: Epoch, copy: St
     let epoch = copy.position.epoch;
     let mut epochs = log.epochs().iter();
     match epochs.find(|start| start.number == epoch) {
-        // What it has behind that epoch here is lost. Of another mark it is another epoch of the same number.
+        // With the same mark, the replica's extra records are lost writes. A different mark means a
+        // different epoch with the same number.
         Some(start) => start.mark != copy.mark,
         None => epoch >= since || is_of_others(log, epoch),
     }
 }
 
-/// The epochs that this log has skipped because somebody had seen them: its own before them, and the last of them.
+/// The key for the range of epochs that this log skipped because a node had seen them. The value is
+/// the log's own preceding epoch and the last skipped one.
 const SKIPPED: &str = "cluster/skipped_epochs";
 
 fn skipped(log: &Database) -> Option<(Epoch, Epoch)> {
@@ -57,7 +63,8 @@ fn is_of_others(log: &Database, epoch: Epoch) -> bool {
     skipped(log).is_some_and(|(after, upto)| after < epoch && epoch <= upto)
 }
 
-/// Notes with a new epoch that the log skips those behind `after`, up to there. What an earlier one has noted stays noted.
+/// Returns the effects with which a new epoch records that the log skips the epochs above `after`,
+/// up to `upto`. Epochs that were recorded as skipped earlier stay in the range.
 pub(crate) fn skips(log: &Database, after: Epoch, upto: Epoch) -> Vec<Effect> {
     let (first, last) = skipped(log).unwrap_or((after, upto));
     let range = format!("{}-{}", first.min(after), last.max(upto));

@@ -1,7 +1,8 @@
-//! A node's copy of the database, and the last records that made it.
+//! A node's replica of the database, with its most recent records.
 //!
-//! It takes what follows its own position and nothing else, so it does not matter how often, how late or from whom a parcel
-//! comes. After each parcel it tells where it stands, and the owner goes on from there.
+//! A replica applies only records that follow its own position, so it does not matter how often,
+//! how late or from which node a replication message arrives. After each message it reports its
+//! position, and the owner continues from there.
 
 use super::guards::{Guard, Guards};
 use super::parcel::{
@@ -13,7 +14,7 @@ use crate::database::{Damaged, Database, Misfit, Standing};
 use crate::ids::Position;
 use std::sync::Arc;
 
-/// A copy of the database with its last records.
+/// A replica of the database with its most recent records.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Copy {
     pub(super) database: Database,
@@ -21,49 +22,50 @@ pub struct Copy {
     pub(super) guards: Guards,
 }
 
-/// What a parcel did to a copy.
+/// The effect of a replication message on a replica.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Received {
-    /// The database has moved on.
+    /// Whether the database has changed.
     pub moved: bool,
-    /// What goes back to whoever sent it.
+    /// The reply to the sender.
     pub reply: Option<Parcel>,
-    /// The copy that was here until now, which the log does not know.
+    /// The previous replica, if it was set aside because it does not match the log.
     pub aside: Option<Aside>,
-    /// This copy and the log contradict each other, and the log is so far.
+    /// The log's position, if this replica and the log contradict each other.
     pub contradicts: Option<Position>,
 }
 
-/// A copy that was set aside. Its node renames the file and keeps it, and tells people what only it has.
+/// A replica that was set aside. Its node keeps the file under a new name, and reports the records
+/// that exist only there to the operator.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Aside {
-    /// What is wrong with it.
+    /// Why the replica was set aside.
     pub why: Unlike,
-    /// The copy.
+    /// The replica.
     pub copy: Copy,
 }
 
 impl Aside {
-    /// Its last records that this database does not know, oldest first; those that it still remembers.
+    /// Returns the replica's retained records that `database` does not contain, oldest first.
     pub fn only_here<'a>(&'a self, database: &'a Database) -> impl Iterator<Item = &'a Record> {
         let records = self.copy.tail.entries().map(|entry| (entry, &entry.record));
         records.filter_map(|(entry, record)| (!database.includes(entry.standing)).then_some(record))
     }
 }
 
-/// Has a copy got as far as a position?
+/// Whether a replica has reached a position.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Reached {
-    /// It has that transaction.
+    /// The replica has that transaction.
     Yes,
-    /// It may still come.
+    /// The transaction may still arrive.
     NotYet,
-    /// That transaction is not of this history: the log has lost it.
+    /// The transaction is not part of this history, because the log has lost it.
     Never,
 }
 
 impl Copy {
-    /// The copy of this database.
+    /// Creates a replica of `database`.
     #[must_use]
     pub fn new(database: Database) -> Self {
         Self {
@@ -73,7 +75,7 @@ impl Copy {
         }
     }
 
-    /// The same under other guards, for tests.
+    /// Replaces the guards, for tests.
     #[doc(hidden)]
     #[must_use]
     pub const fn with_guards(mut self, guards: Guards) -> Self {
@@ -81,25 +83,25 @@ impl Copy {
         self
     }
 
-    /// Lets its memory go wrong, for tests.
+    /// Injects memory corruption, for tests.
     #[doc(hidden)]
     pub fn go_wrong(&mut self, key: &crate::database::Key, noticed: bool) {
         self.database.go_wrong(key, noticed);
     }
 
-    /// The database.
+    /// Returns the database.
     #[must_use]
     pub const fn database(&self) -> &Database {
         &self.database
     }
 
-    /// The last transaction that it has.
+    /// Returns the position of the last applied transaction.
     #[must_use]
     pub const fn position(&self) -> Position {
         self.database.position()
     }
 
-    /// Has it got as far as this?
+    /// Returns whether the replica has reached `position`.
     #[must_use]
     pub fn reached(&self, position: Position) -> Reached {
         let here = self.position();
@@ -114,17 +116,18 @@ impl Copy {
         }
     }
 
-    /// The records behind this position, oldest first; none when this copy does not remember them all.
+    /// Returns the records after `position`, oldest first, or `None` if the replica no longer has
+    /// them all.
     #[must_use]
     pub fn records_after(&self, position: Position) -> Option<impl Iterator<Item = &Record>> {
         let entries = self.tail.after(position)?;
         Some(entries.map(|entry| &entry.record))
     }
 
-    /// Takes the record that comes next, as a log gives it when it is replayed.
+    /// Applies the next record, as during log replay.
     ///
     /// # Errors
-    /// [`Misfit`]; the copy is as it was.
+    /// [`Misfit`] if the record cannot be applied. The replica is then unchanged.
     pub fn follow(&mut self, record: Record) -> Result<(), Misfit> {
         self.database.follow(record.transaction())?;
         let (digest, standing) = (self.database.digest(), self.database.standing());
@@ -132,7 +135,7 @@ impl Copy {
         Ok(())
     }
 
-    /// What a node tells whoever it takes for the owner, on each new connection.
+    /// Returns the report that a node sends to the presumed owner on each new connection.
     #[must_use]
     pub fn report(&self) -> Parcel {
         Parcel::Report(self.report_on(0, true, false))
@@ -147,10 +150,10 @@ impl Copy {
         }
     }
 
-    /// Takes a parcel, from whoever it is.
+    /// Handles a replication message from any node.
     ///
     /// # Errors
-    /// A snapshot that cannot be read: to ask for it again would bring it again.
+    /// If a snapshot cannot be decoded. Requesting it again would only bring the same bytes.
     pub fn receive(&mut self, parcel: Parcel) -> Result<Received, Damaged> {
         match parcel {
             Parcel::Records(records) => Ok(self.take_records(records)),
@@ -164,7 +167,7 @@ impl Copy {
                 reply: Some(self.news_since(after)),
                 ..Received::default()
             }),
-            // For an owner, and this node is none.
+            // Reports are meant for the owner, which this node is not.
             Parcel::Report(_) => Ok(Received::default()),
         }
     }
@@ -178,7 +181,8 @@ impl Copy {
             if missing {
                 break;
             }
-            // Else it has come before; or it is of another history, which the report will show.
+            // Any other record is a duplicate or belongs to another history, which the report will
+            // reveal.
             if record.position().place > self.position().place {
                 missing = self.follow(record).is_err();
             }
@@ -196,8 +200,8 @@ impl Copy {
         }
     }
 
-    /// Takes what the log says, when that is later. A copy that it does not know then is one of records that the disk had lost before
-    /// a new epoch began without them: it is set aside.
+    /// Adopts the log's state if it is newer. If the log does not contain this replica, the disk
+    /// lost some of the replica's records before a new epoch began, and the replica is set aside.
     pub fn catch_up(&mut self, log: Database) -> Option<Aside> {
         let here = self.database.standing();
         if log.position() <= here.position {
@@ -215,7 +219,7 @@ impl Copy {
     fn take_snapshot(&mut self, snapshot: &Snapshot) -> Result<Received, Damaged> {
         let database = Database::from_bytes(&snapshot.database.0)?;
         let news = database.position() != self.position();
-        // So it is never one from before this copy's position.
+        // This also rejects a snapshot that is older than the replica.
         let same_history = database.includes(self.database.standing())
             || !self.guards.stands(Guard::SnapshotsIncludeTheCopy);
         let same_cluster =
@@ -234,7 +238,7 @@ impl Copy {
 
     fn set_aside(&mut self, aside: SetAside) -> Received {
         if self.database.standing() != aside.standing || self.position() == Position::START {
-            return Received::default(); // It was for the copy before this one.
+            return Received::default(); // The message was meant for an earlier replica.
         }
         let aside = self.leave(aside.why);
         Received {
@@ -245,20 +249,21 @@ impl Copy {
         }
     }
 
-    /// Looks whether the memory still holds what the transactions gave. If not, the copy is set aside and begun anew; then the node
-    /// [reports](Self::report).
+    /// Checks the replica for memory corruption. A corrupt replica is set aside and replaced by an
+    /// empty one, after which the node [reports](Self::report) its position.
     pub fn check(&mut self) -> Option<Aside> {
         (!self.database.is_sound()).then(|| self.leave(Unlike::Differs))
     }
 
-    /// Begins anew, with nothing.
+    /// Replaces the replica with an empty one, and returns the old one.
     pub(crate) fn leave(&mut self, why: Unlike) -> Aside {
         let empty = Self::default().with_guards(self.guards);
         let copy = std::mem::replace(self, empty);
         Aside { why, copy }
     }
 
-    /// What another copy of this history lacks: the records behind it, or all of the database when they are not remembered.
+    /// Returns the update for another replica of this history: the records after its position, or a
+    /// snapshot if those are no longer retained.
     fn news_since(&self, after: Standing) -> Parcel {
         let records = self.records_behind(after);
         let is_later = self.position() > after.position && self.database.includes(after);
@@ -271,7 +276,8 @@ impl Copy {
         Parcel::Records(records)
     }
 
-    /// The records behind this standing, as many as go into a parcel; none when this copy does not have them all.
+    /// Returns as many records following `after` as fit into one message. The batch is empty if
+    /// this replica does not have them all.
     pub(super) fn records_behind(&self, after: Standing) -> Records {
         let known = self.database.includes(after);
         let found = known.then(|| self.tail.after(after.position)).flatten();

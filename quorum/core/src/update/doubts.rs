@@ -1,8 +1,10 @@
-//! What an owner hears that cannot be, unless it is none any more or the disk has lost something: a copy that is ahead of the
-//! log, a higher epoch, two copies that differ. It believes none of it before a clean round that began later.
+//! Handles reports that are impossible unless the owner was deposed or the disk has lost data: a
+//! replica that is ahead of the log, a higher epoch, or two replicas that differ. The owner acts on
+//! such a report only after a clean round that began later.
 //!
-//! Which of two copies is right is said by the log. It is read while orders go on, and whoever differs gets nothing new until that
-//! is settled. A node whose memory goes wrong again and again costs a look at the log and a snapshot now and then, and no more.
+//! The log decides which of two replicas is correct. It is read while changes continue, and a
+//! differing replica gets no new records until the question is resolved. A node with recurring
+//! memory corruption costs only an occasional log read and snapshot.
 
 use super::contradiction::{Contradiction, contradicts, skips};
 use super::guards::Guard;
@@ -15,29 +17,31 @@ use crate::ids::{Epoch, NodeNumber, Position};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// After one look at the log because of copies that differ, the next one waits so long…
+/// Initial delay between log reads that are caused by differing replicas.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// …then twice as long each time, up to this. Whoever has been quiet for so long begins anew.
+/// Limit for that delay, which doubles with each read. The delay is reset after a quiet period of
+/// this length.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Doubts {
-    /// Copies that the log does not know.
+    /// The replicas whose positions are not in the log.
     unknown: BTreeMap<NodeNumber, (Standing, Instant)>,
-    /// Of these nodes the copy names the same quorum disk as this owner's.
+    /// The nodes whose replicas name the same quorum disk as the owner's.
     same_disk: BTreeSet<NodeNumber>,
-    /// Copies that hold something else at a position that the log knows.
+    /// The replicas whose contents differ at a position that is in the log.
     differ: BTreeMap<NodeNumber, Standing>,
-    /// The log is not read again because of them before that.
+    /// The earliest time at which differing replicas cause another log read.
     reads_at: Instant,
-    /// How long that pause is.
+    /// The current delay between log reads.
     pause: Duration,
-    /// The highest epoch that anybody has seen, when it is above this one.
+    /// The highest epoch that any node has seen, if it is above the owner's.
     higher: Option<(Epoch, Instant)>,
 }
 
 impl Doubts {
-    /// The connection to this node has ended. On the next one it says where it stands then.
+    /// Handles the loss of the connection to `node`, which reports its position again when it
+    /// reconnects.
     pub(super) fn gone(&mut self, node: NodeNumber) {
         self.differ.remove(&node);
     }
@@ -78,7 +82,7 @@ impl Ordering {
         }
     }
 
-    /// Somebody has seen this epoch.
+    /// Records that some node has seen `epoch`.
     pub fn seen_epoch(&mut self, now: Instant, epoch: Epoch) {
         let highest = self
             .doubts
@@ -96,7 +100,8 @@ impl Ordering {
         }
     }
 
-    /// This owner had the disk at `round`: what it heard before that is no sign of another owner.
+    /// Resolves the reports received before `round`. This owner still held the disk then, so they
+    /// do not indicate another owner.
     pub(super) fn settle_doubts(&mut self, at_ms: u64, round: Instant) {
         if let Some((epoch, heard)) = self.doubts.higher
             && heard < round
@@ -112,7 +117,7 @@ impl Ordering {
         self.settle_unknown(round);
     }
 
-    /// The mark of this owner's next epoch follows from that of its last one, which was random.
+    /// Returns the mark for this owner's next epoch, derived from its previous random mark.
     fn next_mark(&self) -> u64 {
         self.newest.digest()
     }
@@ -132,7 +137,7 @@ impl Ordering {
         }
     }
 
-    /// Has the log read, unless that was a moment ago.
+    /// Requests a log read, unless the last one was too recent.
     fn read_log(&mut self, now: Instant) {
         let Doubts {
             reads_at, pause, ..
@@ -149,26 +154,28 @@ impl Ordering {
         self.outputs.push_back(Output::Replay);
     }
 
-    /// When the log is read again, if copies still differ then.
+    /// Returns when the log is read again if replicas still differ.
     pub(super) fn reads_log_at(&self) -> Option<Instant> {
         (!self.doubts.differ.is_empty()).then_some(self.doubts.reads_at)
     }
 
-    /// The last look at the log may have failed, or come too early.
+    /// Retries the log read, because the last one may have failed or come too early.
     pub(super) fn read_log_again(&mut self, now: Instant) {
         if self.reads_log_at().is_some() {
             self.read_log(now);
         }
     }
 
-    /// The log was read, as a new owner reads it: whoever is not like that is wrong.
+    /// Handles the result of replaying the log as a new owner would. Any replica that differs from
+    /// it is corrupt.
     pub fn replayed(&mut self, log: &Database) {
         let position = log.position();
         let differ = self.doubts.differ.values();
         let Some(last) = differ.map(|standing| standing.position).max() else {
             return;
         };
-        // Else it says nothing of them yet, or it was read while another owner writes it.
+        // An older log does not cover the differing replicas yet, or was read while another owner
+        // was writing it.
         if position < last {
             return;
         }
@@ -182,7 +189,7 @@ impl Ordering {
         }
     }
 
-    /// What this owner has at a position. The log may have more than it has acknowledged.
+    /// Returns the owner's digest at `position`. The log may contain more than it has acknowledged.
     fn digest_at(&self, position: Position) -> Option<u64> {
         if position == self.copy.position() {
             return Some(self.copy.database.digest());
@@ -191,7 +198,8 @@ impl Ordering {
         before.or_else(|| self.appended.digest_at(position))
     }
 
-    /// A copy is told where it stands, so everything that is on its way there has to arrive first.
+    /// Replaces the differing replicas. The order to do so names a replica's position, so all
+    /// messages in flight to that replica must arrive first.
     fn settle_different(&mut self) {
         for (node, standing) in std::mem::take(&mut self.doubts.differ) {
             if self.members.expects(node) {
@@ -202,8 +210,9 @@ impl Ordering {
         }
     }
 
-    /// Whether the copy of this node names the same quorum disk as this owner's. What it has beside the log can contradict that only
-    /// then: whoever knows only the disk from before has missed what became of the cluster.
+    /// Records whether the replica of `node` names the same quorum disk as the owner's. Only then
+    /// can its extra records contradict the log. A replica that knows only the previous disk is
+    /// merely outdated.
     pub fn knows_same_disk(&mut self, node: NodeNumber, is_so: bool) {
         if is_so {
             self.doubts.same_disk.insert(node);
@@ -212,7 +221,8 @@ impl Ordering {
         }
     }
 
-    /// Neither this copy nor the log has everything of the other, and a person has to choose.
+    /// Reports that the replica and the log have diverged, so that an operator must choose between
+    /// them.
     fn leave_alone(&mut self, node: NodeNumber, standing: Standing) {
         let log = self.copy.position();
         let parcel = Parcel::Contradicts(Contradicts { standing, log });

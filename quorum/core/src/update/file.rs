@@ -1,12 +1,14 @@
-//! A copy as its node keeps it: the database, and the last records that made it.
+//! The file format of a replica: the database and its most recent records.
 //!
 //! ```text
-//!   [format, database, [[record, digest behind it], …]]     CBOR; the database as in a checkpoint, with its own checksum
-//!   checksum over all of that                               4 bytes, the highest first
+//!   [format, database, [[record, digest after it], …]]    CBOR
+//!   checksum of the above                                 4 bytes, big-endian
 //! ```
 //!
-//! The records are for the day on which the power fails everywhere and the disk has lost what it had acknowledged: then these
-//! files are all that is left of it.
+//! The database is encoded as in a checkpoint, with its own checksum.
+//!
+//! The records are kept in case the power fails everywhere and the disk loses acknowledged writes.
+//! These files are then the only remaining source of those writes.
 
 use super::copy::Copy;
 use super::parcel::Batch;
@@ -16,17 +18,17 @@ use crate::database::{Damaged, Database};
 use minicbor::decode::Error;
 use minicbor::{Decoder, Encoder};
 
-/// The version of these bytes.
+/// The version of the file format.
 const FORMAT: u8 = 1;
 
 impl Copy {
-    /// The longest file.
+    /// Maximum file size, in bytes.
     pub const FILE_BYTES_MAX: usize = Database::SNAPSHOT_BYTES_MAX + 2 * Batch::BYTES_MAX;
 
-    /// The copy as its node keeps it.
+    /// Encodes the replica for its file.
     ///
     /// # Panics
-    /// Never: a vector takes every byte.
+    /// Never, because writing to a `Vec` cannot fail.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let (mut left, mut last) = (Batch::BYTES_MAX, Vec::new());
@@ -54,10 +56,10 @@ impl Copy {
         bytes
     }
 
-    /// The copy in such a file.
+    /// Decodes a replica from the contents of its file.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// If the file is damaged or has an unknown format.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, Damaged> {
         if bytes.len() > Self::FILE_BYTES_MAX {
             return Err(Damaged::TooLong);
@@ -84,7 +86,7 @@ impl Copy {
         Ok(copy)
     }
 
-    /// Takes the records that led here, if they do.
+    /// Uses `records` as the tail if they form an unbroken chain up to the replica's position.
     fn remember(&mut self, records: Vec<(Record, u64)>) {
         let Some((first, _)) = records.first() else {
             return;

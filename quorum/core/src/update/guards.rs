@@ -1,76 +1,79 @@
-//! The guards of the one order, each by name.
+//! The named guards of change ordering and replication.
 //!
-//! Each was needed in a model that left it out: the history that then goes wrong is a test of its own.
+//! Each guard proved necessary in a model that omitted it. The history that fails without it is a
+//! separate test.
 
 crate::guards::guards! {
-    // What others see.
-    /// Answers, reads, records and snapshots come from what the log has acknowledged.
+    // Visibility.
+    /// Replies, reads, records and snapshots use only state that the log has acknowledged.
     OnlyDurableIsSeen,
-    /// An owner that ends forgets what it does not know to be durable.
+    /// When its term ends, an owner discards everything that it does not know to be durable.
     EndForgetsTheRest,
-    /// An answer waits until the owner's proof runs.
+    /// A reply is sent only while the owner has a valid proof.
     AnswersNeedProof,
-    /// Requests wait until every earlier owner has surely stopped.
+    /// Requests wait until every earlier owner is guaranteed to have stopped.
     RequestsWaitForEarlierOwners,
 
     // Requests.
-    /// A request id is looked up among everything that was appended.
+    /// A request id is looked up in all appended records, durable or not.
     RepetitionsAreFoundAtOnce,
-    /// An id is bound to its question and its caller.
+    /// A request id is bound to the request's content and its caller.
     IdsAreBoundToTheirQuestion,
-    /// An id from before the remembered answers is turned away.
+    /// An id that is older than the cached replies is rejected.
     OldIdsAreTurnedAway,
-    /// An id that names a position of another history is turned away.
+    /// An id that names a position of another history is rejected.
     ForeignIdsAreTurnedAway,
-    /// A refusal is a record, and so the same for every repetition.
+    /// A refusal is logged as a record, so every retry gets the same refusal.
     RefusalsAreRecords,
-    /// No change makes the database outgrow its bound.
+    /// No change may grow the database beyond its size limit.
     DatabaseHasABound,
-    /// What makes the database smaller is never refused for its size.
+    /// A change that shrinks the database is never refused because of the size limit.
     DeletionsAlwaysPass,
 
     // The log.
-    /// A full log gets a checkpoint, and the same records once more.
+    /// A full log gets a checkpoint, after which the rejected records are appended again.
     FullLogGetsACheckpoint,
-    /// A copy that went wrong in memory never becomes a checkpoint.
+    /// A replica that is corrupt in memory is never written as a checkpoint.
     CheckpointsAreSound,
 
-    // Copies.
-    /// A snapshot is taken only when it has the copy's own position: never an older one, and never one of a history that
-    /// has lost what the copy has.
+    // Replicas.
+    /// A replica accepts a snapshot only if the snapshot includes the replica's position. This
+    /// excludes older snapshots, and those of a history that has lost the replica's records.
     SnapshotsIncludeTheCopy,
-    /// A position is an epoch and a place: the places of lost records are given again.
+    /// A position consists of an epoch and an index, because the indexes of lost records are
+    /// reused.
     PositionsNameTheirEpoch,
-    /// A member is ahead of the log only after the owner has proved once more that the log is its own.
+    /// A member counts as ahead of the log only after the owner has proved again that it owns the
+    /// log.
     AlarmsNeedProof,
-    /// When copies differ, what the log gives when it is read again decides.
+    /// When replicas differ, replaying the log decides which is correct.
     ReplayDecides,
-    /// Records go to a member again only once for each gap.
+    /// Records are resent to a member only once for each gap.
     EachGapIsFilledOnce,
 
     // A new owner.
-    /// It holds its own copy against the log before it takes the log's state.
+    /// A new owner compares its own replica with the log before it adopts the log's state.
     OwnCopyIsCompared,
-    /// It appends again what the log has lost, before its epoch.
+    /// A new owner appends the records that the log has lost before it starts its epoch.
     LostRecordsAreAppendedAgain,
-    /// When nobody remembers that record by record, it goes on from the newest copy.
+    /// If no node has the lost records individually, a new owner continues from the newest replica.
     NewestCopyCounts,
-    /// Of two histories that contradict each other none is chosen without a person.
+    /// Only an operator chooses between two contradicting histories.
     PeopleChooseHistories,
-    /// Its epoch is above every one that anybody has seen.
+    /// A new owner's epoch is above every epoch that any node has seen.
     EpochsRise,
-    /// An owner that hears of a higher epoch, and still has the disk, begins one above it.
+    /// An owner that learns of a higher epoch and still holds the disk starts an epoch above it.
     HigherEpochsAreOutbid,
 
-    // Everywhere.
-    /// "Everywhere" waits for every node that may still answer with something older.
+    // Changes that wait for every node.
+    /// A change counts as applied everywhere only when no node can still serve an older state.
     EverywhereWaitsForAll,
 
     // Watches.
-    /// A watch whose next transaction is gone starts anew.
+    /// A watch starts over if its next transaction is no longer retained.
     WatchesStartAnew,
-    /// A watch that is ahead of this copy waits for it.
+    /// A watch that is ahead of the replica waits for the replica to catch up.
     WatchesWait,
-    /// Who watches a key sees that something above it was deleted.
+    /// A watch on a key also sees the deletion of a parent key.
     WatchesSeeDeletionsAbove,
 }

@@ -1,10 +1,11 @@
-//! How far each member's copy is, and what it is sent next.
+//! Tracks the progress of each member's replica, and decides what to send next.
 //!
 //! ```text
 //!   reported ──unreported bytes, at most a window──► sent ──────► durable
 //! ```
 //!
-//! Nobody has a queue of their own: what is sent next is read from the one tail, and who fell out of that gets a snapshot.
+//! There are no per-member queues. Records are read from one shared tail, and a member that has
+//! fallen behind the tail gets a snapshot.
 
 use super::copy::Copy;
 use super::guards::{Guard, Guards};
@@ -20,7 +21,7 @@ pub(super) struct Members {
     members: BTreeMap<NodeNumber, Member>,
     /// The highest position that each node has ever reported in this epoch.
     applied: BTreeMap<NodeNumber, Position>,
-    /// The number of the last parcel.
+    /// The sequence number of the last replication message.
     number: u64,
     /// The last snapshot, for the next member that needs one.
     snapshot: Option<(Position, Bytes)>,
@@ -30,18 +31,20 @@ pub(super) struct Members {
 struct Member {
     reported: Position,
     sent: Position,
-    /// A snapshot is on its way: nothing else is sent before it has arrived.
+    /// Whether a snapshot is in flight. Nothing else is sent until it has arrived.
     fetches: bool,
-    /// It holds something else than this owner: nothing is sent to it before that is settled.
+    /// Whether the member's replica differs from the owner's. Nothing is sent to it until that is
+    /// resolved.
     differs: bool,
-    /// The first parcel since the last time that it went back: what earlier ones made it miss, it is being sent already.
+    /// The number of the first message since `sent` was last rewound. Gaps reported for earlier
+    /// messages are already being filled.
     since: u64,
 }
 
-/// The memory of this owner does not hold what its records gave.
+/// The owner's replica is corrupt in memory.
 pub(super) struct WentWrong;
 
-/// So many bytes of records are on their way to a member before it reports.
+/// Maximum bytes of unacknowledged records in flight to one member.
 const WINDOW_BYTES: u64 = 4 * 1024 * 1024;
 
 impl Members {
@@ -49,12 +52,12 @@ impl Members {
         self.applied.get(&node).copied().unwrap_or_default()
     }
 
-    /// The connection to this node has ended.
+    /// Handles the loss of the connection to `node`.
     pub(super) fn gone(&mut self, node: NodeNumber) {
         self.members.remove(&node);
     }
 
-    /// A copy of this history says where it stands.
+    /// Handles a position report from a replica of this history.
     pub(super) fn reported(&mut self, node: NodeNumber, report: &Report, guards: Guards) {
         let Standing { position, .. } = report.standing;
         let applied = self.applied.entry(node).or_default();
@@ -87,7 +90,7 @@ impl Members {
         }
     }
 
-    /// This copy says where it stands, and that it holds something else there.
+    /// Records that a member's replica differs from the owner's at `position`.
     pub(super) fn doubt(&mut self, node: NodeNumber, position: Position) {
         if let Some(member) = self.members.get_mut(&node) {
             member.differs = true;
@@ -95,16 +98,17 @@ impl Members {
         }
     }
 
-    /// Is anything on its way to this copy?
+    /// Returns whether any message to this member is unacknowledged.
     pub(super) fn expects(&self, node: NodeNumber) -> bool {
         let member = self.members.get(&node);
         member.is_some_and(|member| member.reported < member.sent)
     }
 
-    /// Sends everybody what they lack of this copy, as far as their windows go. Those who lack the same get the same parcel.
+    /// Sends each member the records that it lacks, as far as its window allows. Members at the
+    /// same position share one message.
     ///
     /// # Errors
-    /// Somebody needs all of the copy, and the memory does not hold what its records gave.
+    /// If a member needs a snapshot and the owner's replica is corrupt in memory.
     pub(super) fn send(
         &mut self,
         copy: &Copy,
@@ -137,7 +141,7 @@ impl Members {
         }
     }
 
-    /// What comes behind `sent`, up to where it goes, and whether it is a snapshot.
+    /// Returns the message that follows `sent`, its last position, and whether it is a snapshot.
     fn next(&mut self, copy: &Copy, sent: Position) -> Result<(Parcel, Position, bool), WentWrong> {
         let number = self.number;
         if let Some(standing) = copy.database().standing_at(sent) {
@@ -154,7 +158,7 @@ impl Members {
             .filter(|(at, _)| copy.tail.after(*at).is_some());
         let (at, database) = match fresh {
             Some(fresh) => fresh,
-            // Whoever got a wrong value so would take it for right.
+            // The recipient of a corrupt snapshot would accept its values as correct.
             None if !copy.database().is_sound() => return Err(WentWrong),
             None => {
                 let bytes = copy.database().to_bytes();

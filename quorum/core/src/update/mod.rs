@@ -1,22 +1,30 @@
-//! One log, one order: how every change of the cluster's database is decided, written, and brought to every copy.
+//! Validates every change to the cluster's database, orders it in a single log, and replicates it
+//! to all nodes.
 //!
 //! ```text
-//!   a member                                    the owner
+//!   a member                     the owner
 //!   Copy ◄──records, snapshots── Ordering ◄──submit, order
-//!    └──────reports────────────►    └──Append──► the log on the quorum disk ──durable──► everybody sees it
+//!    └──────reports────────────►    └──Append──► log on the quorum disk ──durable──► visible
 //!
-//!   to become the owner:  Copy + what the log gives ──► Claimed ──begin──► Opening ──durable──► Ordering ──end──► Copy
+//!   becoming the owner:
+//!   Copy + replayed log ──► Claimed ──begin──► Opening ──durable──► Ordering ──end──► Copy
 //! ```
 //!
 //! Invariants:
-//! * what anybody is told, shown or sent is durable, and so is in every later owner's log;
-//! * a request is answered once: whoever repeats it hears the same, for as long as answers are remembered, and "too old" later;
-//! * copies at equal positions of one history are equal, and say so by their digests;
-//! * no copy goes back, and none that has what the log has lost is overwritten without a word;
-//! * a log that is older than a copy goes on from that copy; where neither has everything of the other, a person chooses;
-//! * nothing here grows without a bound: one tail for all readers, a window for each member, a limit for callers.
+//! * Every reply, read and replicated record is durable, and is therefore in every later owner's
+//!   log.
+//! * A request is decided once. A retry gets the same reply as long as that is cached, and "too
+//!   old" afterwards.
+//! * Replicas at the same position of one history are equal, which their digests confirm.
+//! * No replica moves backwards, and a replica with records that the log has lost is never
+//!   overwritten silently.
+//! * A log that is older than a replica continues from that replica. If the two have diverged, an
+//!   operator chooses.
+//! * Memory use is bounded: there is one tail for all readers, a window for each member, and a
+//!   limit on callers.
 //!
-//! Each condition that keeps one of these is a guard with a name, and a script that notices when it is off.
+//! Each condition that upholds an invariant is a named guard, with a test script that fails when
+//! the guard is disabled.
 
 mod appended;
 mod callers;

@@ -1,11 +1,12 @@
-//! The owner: judges every request by the newest state, and shows everybody the durable one.
+//! The owner's side of replication. Requests are validated against the newest state, but only the
+//! durable state is visible.
 //!
 //! ```text
-//!   submit ──judged by the newest──► Append ──► log ──► durable ──► answers, members, watches, checkpoints
+//!   submit ──validate──► Append ──► log ──► durable ──► replies, members, watches, checkpoints
 //! ```
 //!
-//! The newest state lives as long as the log's handle. [`Ordering::end`] forgets it, and leaves the copy that this node goes on
-//! with as a member.
+//! The newest state lives as long as the log handle. [`Ordering::end`] discards it, and returns the
+//! replica with which this node continues as a member.
 
 use super::appended::{Appended, Full};
 use super::callers::{Book, Callers, Waiting};
@@ -23,87 +24,88 @@ use crate::ids::{ClusterId, Epoch, NodeNumber, Position};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// A request.
+/// A request for a change.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Ask {
-    /// Who is to be told.
+    /// The caller to reply to.
     pub caller: Caller,
-    /// Its id, and a checksum over what is asked and by whom.
+    /// The request's id, and a checksum of its content and requester.
     pub asked: Asked,
-    /// Who asks, for people.
+    /// The human-readable name of the requester.
     pub who: String,
-    /// Why, for people.
+    /// The human-readable reason for the request.
     pub reason: String,
-    /// The caller also wants to know when it is everywhere.
+    /// Whether to also notify the caller when the change is applied on every node.
     pub everywhere: bool,
 }
 
 impl Ask {
-    /// The longest name of who asks.
+    /// Maximum length of the requester's name, in bytes.
     pub const WHO_BYTES_MAX: usize = 256;
-    /// The longest reason.
+    /// Maximum length of the reason, in bytes.
     pub const REASON_BYTES_MAX: usize = 1024;
 }
 
-/// The owner's machine, from its durable epoch transaction on.
+/// The owner's state machine once its epoch transaction is durable.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Ordering {
     pub(super) me: NodeNumber,
     pub(super) cluster: ClusterId,
     pub(super) guards: Guards,
-    /// What the log has acknowledged.
+    /// The state that the log has acknowledged.
     pub(super) copy: Copy,
-    /// What was appended.
+    /// The state after all appended records.
     pub(super) newest: Database,
     pub(super) appended: Appended,
     pub(super) callers: Callers,
     pub(super) members: Members,
     pub(super) doubts: Doubts,
-    /// The first epoch of this owner's term. Nobody else can have begun one since.
+    /// The first epoch of this owner's term. No other node can have started an epoch since.
     pub(super) term_since: Epoch,
     pub(super) book: Arc<Book>,
     pub(super) orders_from: Instant,
     pub(super) proof_until: Instant,
-    /// A checkpoint is being stored.
+    /// Whether a checkpoint is being stored.
     pub(super) storing: bool,
-    /// This owner's copy is not what the log gives.
+    /// Whether this owner's replica does not match the log.
     pub(super) wrong: bool,
     pub(super) outputs: VecDeque<Output>,
 }
 
 impl Ordering {
-    /// This node's copy: what the log has acknowledged, and nothing later.
+    /// Returns this node's replica, which contains only records that the log has acknowledged.
     #[must_use]
     pub const fn copy(&self) -> &Copy {
         &self.copy
     }
 
-    /// The latest state, for a reader who wants no older one: only while this owner's proof runs, and no earlier owner can
-    /// still give orders.
+    /// Returns the latest state, for reads that must not be stale. Returns `None` unless this owner
+    /// has a valid proof and no earlier owner can still order changes.
     #[must_use]
     pub fn latest(&self, now: Instant) -> Option<&Database> {
         (now >= self.orders_from && now < self.proof_until).then_some(&self.copy.database)
     }
 
-    /// Everything that was appended, for the planner's next order. Nobody else sees it.
+    /// Returns the state after all appended records. It is meant only for planning the next order,
+    /// and must not be exposed.
     #[must_use]
     pub const fn newest(&self) -> &Database {
         &self.newest
     }
 
-    /// Lets this owner's memory go wrong, for tests.
+    /// Injects memory corruption, for tests.
     #[doc(hidden)]
     pub fn go_wrong(&mut self, key: &crate::database::Key, noticed: bool) {
         self.copy.database.go_wrong(key, noticed);
         self.newest.go_wrong(key, noticed);
     }
 
-    /// What is to be done next.
+    /// Returns the next output.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// When [`Self::tick`] is due, if nothing comes before.
+    /// Returns when [`Self::tick`] is due if no other input arrives first.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
         let callers = self
@@ -112,21 +114,22 @@ impl Ordering {
         callers.into_iter().chain(self.reads_log_at()).min()
     }
 
-    /// Time has passed.
+    /// Handles expired deadlines.
     pub fn tick(&mut self, now: Instant) {
         self.read_log_again(now);
         self.tell(now);
     }
 
-    /// Looks whether the memory still holds what the records gave.
+    /// Checks the durable and the newest state for memory corruption.
     pub fn check(&mut self) {
         if !self.copy.database.is_sound() || !self.newest.is_sound() {
             self.went_wrong();
         }
     }
 
-    /// Takes a request. `judge` is given the newest state and the position that the change will have; what it returns is
-    /// written and answered, once for all repetitions. No effects: nothing had to change.
+    /// Submits a request. `validate` receives the newest state and the position that the change
+    /// will have. Its result is logged once, and is the reply to the request and all its retries.
+    /// An empty list of effects means that nothing had to change.
     pub fn submit(
         &mut self,
         now: Instant,
@@ -182,7 +185,7 @@ impl Ordering {
         Ok(())
     }
 
-    /// The answer that this request has had, if it is a repetition.
+    /// Returns the earlier reply if this request is a retry.
     fn first_answer(&mut self, now: Instant, asked: &Asked) -> Result<Option<Answer>, Reply> {
         let everything = self.guards.stands(Guard::RepetitionsAreFoundAtOnce);
         let state = if everything {
@@ -233,8 +236,9 @@ impl Ordering {
         })
     }
 
-    /// The cluster's own change, of which no caller waits: a placement, a loss. The one who decided it looked at
-    /// [`Self::newest`]. None when the log does not keep up; then look again later.
+    /// Appends an automatic change for which no caller waits, such as a placement or the loss of a
+    /// node. The change must be based on [`Self::newest`]. Returns `None` if the log cannot keep
+    /// up, in which case try again later, or if the change does not fit into a record.
     pub fn order(
         &mut self,
         at_ms: u64,
@@ -286,7 +290,7 @@ impl Ordering {
         }
     }
 
-    /// Begins an epoch above this one.
+    /// Starts an epoch higher than `above`.
     pub(super) fn begin_epoch(
         &mut self,
         at_ms: u64,
@@ -315,8 +319,8 @@ impl Ordering {
         }
     }
 
-    /// The log has acknowledged everything up to here. `book` tells until when each other node of the database may answer
-    /// with something older.
+    /// Records that the log has acknowledged everything up to `upto`. `leases` gives the time until
+    /// which each other node in the database may serve stale reads.
     pub fn durable(&mut self, now: Instant, upto: Position, book: &Book) {
         if *self.book != *book {
             self.book = Arc::new(book.clone());
@@ -336,7 +340,7 @@ impl Ordering {
         self.tell(now);
     }
 
-    /// Members get what they lack.
+    /// Sends the members the records that they lack.
     fn send(&mut self) {
         let sent = self.members.send(&self.copy, &mut self.outputs);
         if sent.is_err() {
@@ -344,7 +348,7 @@ impl Ordering {
         }
     }
 
-    /// From here on others see this record.
+    /// Makes the record visible to readers, members and callers.
     fn see(&mut self, record: &Record) {
         let transaction = record.transaction();
         if transaction.position <= self.copy.position() {
@@ -365,7 +369,7 @@ impl Ordering {
             .spread(now, applied, self.guards, &mut self.outputs);
     }
 
-    /// The log wants a checkpoint, or has no room.
+    /// Stores a checkpoint because the log asks for one or is full.
     pub fn checkpoint(&mut self) {
         if std::mem::replace(&mut self.storing, true) {
             return;
@@ -380,21 +384,22 @@ impl Ordering {
         });
     }
 
-    /// What the log gives is right, and this owner's copy is not.
+    /// Ends this machine because the owner's replica does not match the log, which is
+    /// authoritative.
     pub(super) fn went_wrong(&mut self) {
         if !std::mem::replace(&mut self.wrong, true) {
             self.outputs.push_back(Output::End(End::CopyIsWrong));
         }
     }
 
-    /// The log has this checkpoint.
+    /// Records that the log has stored a checkpoint up to `upto`.
     pub fn checkpointed(&mut self, upto: Position) {
         self.storing = false;
         let again = self.appended.again(upto);
         self.outputs.extend(again.into_iter().map(Output::Append));
     }
 
-    /// The log had no room for this record: nothing of it or behind it is there.
+    /// Handles a full log, which has rejected the record at `first` and all later ones.
     pub fn full(&mut self, first: Position) {
         if !self.guards.stands(Guard::FullLogGetsACheckpoint) {
             self.outputs.push_back(Output::End(End::LogIsTooSmall));
@@ -407,18 +412,18 @@ impl Ordering {
         }
     }
 
-    /// A clean round that was sent at `round` has completed, and proves this owner until `until`.
+    /// Handles a completed clean round that was sent at `round` and proves ownership until `until`.
     pub fn proved(&mut self, now: Instant, at_ms: u64, round: Instant, until: Instant) {
         self.proof_until = until;
         self.settle_doubts(at_ms, round);
         self.tell(now);
     }
 
-    /// A parcel has come from this node.
+    /// Handles a replication message from node `from`.
     pub fn receive(&mut self, now: Instant, from: NodeNumber, parcel: &Parcel) {
         match parcel {
             Parcel::Report(report) => self.reported(now, from, report),
-            // Another owner, later or earlier: what this one knows to be durable helps it.
+            // The sender is an earlier or later owner, which can use this owner's durable records.
             Parcel::Want(after) => self.outputs.push_back(Output::Send {
                 to: vec![from],
                 parcel: Parcel::Records(self.copy.records_behind(*after)),
@@ -430,14 +435,14 @@ impl Ordering {
         self.tell(now);
     }
 
-    /// The connection to this node has ended.
+    /// Handles the loss of the connection to `node`.
     pub fn gone(&mut self, node: NodeNumber) {
         self.members.gone(node);
         self.doubts.gone(node);
     }
 
-    /// The log's handle has ended, or this node owns the disk no more. What is left is the copy that it goes on with, and the
-    /// callers whose answers nobody knows.
+    /// Stops because the log handle has ended or this node no longer owns the disk. Returns the
+    /// replica to continue with, and the callers whose outcome is unknown.
     #[must_use]
     pub fn end(mut self) -> Ended {
         if !self.guards.stands(Guard::EndForgetsTheRest) {
@@ -454,14 +459,15 @@ impl Ordering {
     }
 }
 
-/// What an owner leaves.
+/// The state that remains after an owner's term.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ended {
-    /// This node's copy.
+    /// This node's replica.
     pub copy: Copy,
-    /// The copy that went wrong, in whose place it begins anew.
+    /// The previous replica, if it was corrupt and has been replaced by an empty one.
     pub aside: Option<Aside>,
-    /// They are told that nobody knows, and ask the next owner with the same ids.
+    /// The callers whose outcome is unknown. They are notified, and retry with the next owner using
+    /// the same ids.
     pub unanswered: Vec<Caller>,
 }
 

@@ -1,4 +1,4 @@
-//! What an owner's machine asks of its node, and what it tells.
+//! The outputs of the owner's state machine, and its replies to requests.
 
 use super::contradiction::Contradiction;
 use super::copy::Aside;
@@ -7,159 +7,162 @@ use super::record::Record;
 use crate::database::{Refusal, Standing};
 use crate::ids::{NodeNumber, Position};
 
-/// What is to be done, in the order in which it comes.
+/// An action for the node. Outputs are carried out in sequence.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum Output {
-    /// Append this to the log, behind the one before. When the log has no room for it, nothing is appended before this very
-    /// record comes again.
+    /// Append this record after the previous one. If the log has no room for it, nothing is
+    /// appended until the same record is resubmitted.
     Append(Record),
-    /// Store this as the log's checkpoint, in place of all records up to there.
+    /// Store a checkpoint in place of all records up to `upto`.
     Checkpoint {
-        /// The last record that it has.
+        /// The last record that the checkpoint covers.
         upto: Position,
-        /// The checkpoint.
+        /// The encoded database.
         database: Bytes,
     },
-    /// Send this to each of them.
+    /// Send a replication message.
     Send {
-        /// To whom.
+        /// The recipients.
         to: Vec<NodeNumber>,
-        /// What.
+        /// The message.
         parcel: Parcel,
     },
-    /// Tell this caller.
+    /// Reply to a caller.
     Answer {
-        /// Who asked.
+        /// The caller that made the request.
         caller: Caller,
-        /// The answer.
+        /// The reply.
         reply: Reply,
     },
-    /// Tell this caller that from now on nobody answers with anything older than its change.
+    /// Notify a caller that no node serves a state older than its change any more.
     Everywhere {
-        /// Who asked.
+        /// The caller that made the request.
         caller: Caller,
-        /// The change.
+        /// The position of the change.
         position: Position,
     },
-    /// Make a clean round that begins now or later, and tell it.
+    /// Run a clean round that begins now or later, and report it.
     Prove,
-    /// Read the log, as a new owner would, and tell what it gives. It may go on being written meanwhile.
+    /// Replay the log as a new owner would, and report the result. Writes may continue meanwhile.
     Replay,
-    /// Tell people.
+    /// Report a finding to the operator.
     Found(Found),
-    /// This node's own copy is set aside: rename its file, and keep it.
+    /// Keep the file of this node's replica under a new name, because the replica is set aside.
     SetAside(Box<Aside>),
     /// Close the log, end this machine, and take the disk again or leave it to others.
     End(End),
 }
 
-/// What people have to know.
+/// A finding that the operator must know about.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum Found {
     /// The disk had lost acknowledged writes. They are in the log again.
     Restored {
-        /// The first of them.
+        /// The first restored record.
         first: Position,
-        /// The last of them.
+        /// The last restored record.
         last: Position,
     },
-    /// The disk had an older state than the newest copy, with which the cluster goes on.
+    /// The disk's state was older than the newest replica, so the cluster continues from that
+    /// replica.
     WasOlder {
-        /// How far the log was.
+        /// The position of the log.
         log: Position,
-        /// How far the copy was.
+        /// The position of the replica.
         copy: Position,
     },
-    /// The copy of a node and the log contradict each other, and none of them was chosen.
+    /// A node's replica and the log contradict each other, and neither was chosen.
     Contradicts(Contradiction),
-    /// The copy of a node is not what the log says, and was set aside there.
+    /// A node's replica does not match the log, and was set aside on that node.
     Unlike {
-        /// Whose.
+        /// The affected node.
         node: NodeNumber,
-        /// Where it stood.
+        /// The position of the replica.
         standing: Standing,
-        /// What is wrong.
+        /// The kind of mismatch.
         why: Unlike,
     },
 }
 
-/// Why an owner's machine has to end.
+/// Why the owner's state machine must stop.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum End {
-    /// Its copy went wrong in memory, or by an error of the program: what the log gives is right.
+    /// The owner's replica was corrupted by a memory fault or a bug. The log is authoritative.
     #[error("this node's copy of the database is not what the log gives")]
     CopyIsWrong,
-    /// A record found no room right behind a checkpoint.
+    /// A record did not fit into the log even directly after a checkpoint.
     #[error("the log is too small for what was to be written")]
     LogIsTooSmall,
 }
 
-/// Whoever asked, by a number that the node gave them.
+/// Identifies a requester by a number that the node has assigned.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Caller(pub u64);
 
-/// The answer to a request.
+/// The reply to a request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Reply {
-    /// It was done, and so is every repetition of it.
+    /// The request succeeded. Every retry gets the same reply.
     Done {
-        /// The record that did it.
+        /// The position of the change's record.
         position: Position,
-        /// Did anything have to change?
+        /// Whether anything had to change.
         changed: bool,
     },
-    /// It was refused, and so is every repetition of it.
+    /// The request was refused. Every retry gets the same reply.
     Refused {
-        /// The record that refused it.
+        /// The position of the refusal's record.
         position: Position,
-        /// Why.
+        /// The reason.
         refusal: Refusal,
     },
-    /// The request itself is wrong: nothing was done, and nothing was written about it.
+    /// The request is invalid. Nothing was changed or logged.
     Wrong(Wrong),
-    /// Its id is from before the answers that are remembered, or from another history. It may have been done, and nobody can
-    /// tell any more: look, and ask anew.
+    /// The request's id is older than the cached replies, or belongs to another history. Whether
+    /// the request took effect can no longer be determined, so check the state and submit a new
+    /// request.
     TooOld,
-    /// Nobody knows: ask again with the same id.
+    /// The outcome is unknown. Retry with the same id.
     Unknown(Unknown),
 }
 
-/// What is wrong with a request itself.
+/// Why a request is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Wrong {
-    /// The change is longer than a record.
+    /// The change does not fit into a record.
     #[error(
         "the change is longer than {} bytes; make several of it",
         crate::database::Transaction::BYTES_MAX
     )]
     TooLong,
-    /// Who asks, or why, is longer than it may be.
+    /// The requester's name or the reason is too long.
     #[error(
         "the name of who asks has at most {} bytes, and the reason {}",
         super::Ask::WHO_BYTES_MAX,
         super::Ask::REASON_BYTES_MAX
     )]
     TooWordy,
-    /// The id was another request's.
+    /// The id was already used for another request.
     #[error("this request id belongs to another request")]
     OtherQuestion,
 }
 
-/// Why nobody knows.
+/// Why a request's outcome is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Unknown {
     /// Earlier owners may not have stopped yet.
     #[error("the owner is new and does not answer yet")]
     NotYet,
-    /// Whoever asks has seen a later state than this owner: another may have the disk by now.
+    /// The requester has seen a later state than this owner, so another node may hold the disk by
+    /// now.
     #[error("this owner is behind what the request knows")]
     Behind,
-    /// The log does not keep up.
+    /// The log cannot keep up.
     #[error("too many requests wait for the disk")]
     Busy,
 }

@@ -1,5 +1,5 @@
-//! What travels between the copies, on a channel that loses nothing while it lasts. Each parcel may all the same come late,
-//! twice, or from an owner that is none any more.
+//! Replication messages. The channel loses nothing while it stays connected, but a message may
+//! still arrive late, twice, or from a deposed owner.
 
 use super::record::Record;
 use crate::database::{Damaged, Database, Standing};
@@ -9,131 +9,134 @@ use minicbor::decode::Error;
 use minicbor::{Decode, Decoder, Encode, Encoder};
 use std::sync::Arc;
 
-/// One parcel.
+/// A replication message.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 #[non_exhaustive]
 pub enum Parcel {
-    /// From the owner: what comes next. To a new owner: what it asked for.
+    /// The next records from the owner, or the records that a new owner requested.
     #[n(0)]
     Records(#[n(0)] Records),
-    /// From the owner: the whole database, for a copy that is far behind.
+    /// From the owner: the whole database, for a replica that is far behind.
     #[n(1)]
     Snapshot(#[n(0)] Snapshot),
-    /// From the owner: the log does not have what this copy has.
+    /// From the owner: the replica has data that the log lacks.
     #[n(2)]
     SetAside(#[n(0)] SetAside),
-    /// From a new owner, whose log may have lost something: everything behind this, please.
+    /// From a new owner, whose log may have lost records: a request for all records after this
+    /// point.
     #[n(3)]
     Want(#[n(0)] Standing),
-    /// To the owner: where a copy stands.
+    /// To the owner: a replica's progress.
     #[n(4)]
     Report(#[n(0)] Report),
-    /// From the owner: this copy and the log contradict each other. Released programs do not know it, and are not told.
+    /// From the owner: the replica and the log have diverged. Released versions do not know this
+    /// message, so they are not notified.
     #[n(5)]
     Contradicts(#[n(0)] Contradicts),
 }
 
-/// Records in their order.
+/// Consecutive records, in log order.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Records {
-    /// The owner's parcels are numbered upwards from 1; 0 is none of them.
+    /// Sequence number. The owner counts its messages from 1; 0 marks a message outside that
+    /// sequence.
     #[n(0)]
     pub number: u64,
-    /// What the first of them follows.
+    /// The point in the history just before the first record.
     #[n(1)]
     pub after: Standing,
     /// The records.
     #[n(2)]
     pub records: Batch,
-    /// The digest of the database behind the last of them.
+    /// The digest of the database after the last record.
     #[n(3)]
     pub digest: u64,
 }
 
-/// Records of at most [`Batch::BYTES_MAX`] together.
+/// Records whose total size is at most [`Batch::BYTES_MAX`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Batch(pub Vec<Record>);
 
 /// The whole database at one position.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Snapshot {
-    /// As that of [`Records`].
+    /// Sequence number, as in [`Records`].
     #[n(0)]
     pub number: u64,
-    /// [`Database::to_bytes`].
+    /// The output of [`Database::to_bytes`].
     #[n(1)]
     pub database: Bytes,
 }
 
-/// Bytes that several parcels share.
+/// A buffer shared by several messages.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Bytes(pub Arc<Vec<u8>>);
 
-/// A copy that stands there is set aside, kept, and begun anew.
+/// An order to set a replica aside, keeping its data, and to start a new one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct SetAside {
-    /// Where the copy stands that is meant.
+    /// The standing of the replica to which the order applies.
     #[n(0)]
     pub standing: Standing,
-    /// Why.
+    /// The reason for the order.
     #[n(1)]
     pub why: Unlike,
 }
 
-/// A copy that stands there has what the log lacks, and lacks what the log has.
+/// A notice that a replica and the log each have records that the other lacks.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Contradicts {
-    /// Where the copy stands that is meant.
+    /// The standing of the replica to which the notice applies.
     #[n(0)]
     pub standing: Standing,
-    /// How far the log is.
+    /// The position of the log.
     #[n(1)]
     pub log: Position,
 }
 
-/// What is wrong between a copy and the log.
+/// The kind of mismatch between a replica and the log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Unlike {
-    /// The log does not have what the copy has: the disk has lost acknowledged writes.
+    /// The log lacks records that the replica has: the disk has lost acknowledged writes.
     #[n(0)]
     LogHasLost,
-    /// Both are at one position, and hold different things: this computer's memory or program went wrong.
+    /// The contents differ at the same position, because of a memory fault or a bug on this host.
     #[n(1)]
     Differs,
 }
 
-/// Where a copy stands.
+/// A replica's progress report.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Encode, Decode)]
 pub struct Report {
-    /// The number of the parcel that it answers; 0 when it answers none, as on a new connection.
+    /// The sequence number of the message replied to, or 0 if unsolicited, as on a new connection.
     #[n(0)]
     pub about: u64,
-    /// Where the copy stands.
+    /// The point in the history that the replica has reached.
     #[n(1)]
     pub standing: Standing,
-    /// Something is missing between there and what has arrived.
+    /// Whether there is a gap between `standing` and the records received.
     #[n(2)]
     pub missing: bool,
-    /// The copy's digest was another than the owner's there.
+    /// Whether the replica's digest differed from the owner's at `standing`.
     #[n(3)]
     pub differs: bool,
 }
 
 impl Parcel {
-    /// The longest one: a snapshot.
+    /// Size of the largest message, a snapshot, in bytes.
     pub const BYTES_MAX: usize = Database::SNAPSHOT_BYTES_MAX + 64;
 
-    /// As it travels.
+    /// Encodes the message for the wire.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         wire::to_bytes(self)
     }
 
-    /// What has arrived.
+    /// Decodes a received message.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Fails if the input is too long or malformed.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, Damaged> {
         if bytes.len() > Self::BYTES_MAX {
             return Err(Damaged::TooLong);
@@ -143,7 +146,7 @@ impl Parcel {
 }
 
 impl Batch {
-    /// The bytes of all its records together, at most.
+    /// Maximum total size of a batch's records, in bytes.
     pub const BYTES_MAX: usize = 1024 * 1024;
 }
 

@@ -1,11 +1,11 @@
-//! A transaction and its bytes, made once and shared by the log, the members and whoever watches.
+//! A transaction and its encoding, created once and shared by the log, the members and watchers.
 
 use crate::database::{Damaged, Transaction};
 use crate::ids::Position;
 use crate::wire;
 use std::sync::Arc;
 
-/// One record of the log. Cloning one copies nothing.
+/// A log record. Clones share the same data.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Record(Arc<Inner>);
 
@@ -16,7 +16,7 @@ struct Inner {
 }
 
 impl Record {
-    /// The record of this transaction; none when it is longer than a record may be.
+    /// Encodes a transaction, or returns `None` if it exceeds the maximum record size.
     #[must_use]
     pub fn of(transaction: Transaction) -> Option<Self> {
         let bytes = wire::to_bytes(&transaction);
@@ -24,10 +24,10 @@ impl Record {
         fits.then(|| Self(Arc::new(Inner { transaction, bytes })))
     }
 
-    /// The record in these bytes, as a log or another node gives them.
+    /// Decodes a record read from a log or received from another node.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// Fails if the input is too long or malformed.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, Damaged> {
         if bytes.len() > Transaction::BYTES_MAX {
             return Err(Damaged::TooLong);
@@ -37,25 +37,26 @@ impl Record {
         Ok(Self(Arc::new(Inner { transaction, bytes })))
     }
 
-    /// What it says.
+    /// Returns the decoded transaction.
     #[must_use]
     pub fn transaction(&self) -> &Transaction {
         &self.0.transaction
     }
 
-    /// As it stands in the log.
+    /// Returns the encoding stored in the log.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.0.bytes
     }
 
-    /// Where it stands.
+    /// Returns the record's position in the log.
     #[must_use]
     pub fn position(&self) -> Position {
         self.0.transaction.position
     }
 
-    /// How much memory it takes, about: its bytes, and as much again for the values made of them.
+    /// Estimates the memory used, in bytes: the encoding, plus the same amount for the decoded
+    /// values.
     pub(super) fn weight(&self) -> usize {
         512 + 2 * self.bytes().len()
     }

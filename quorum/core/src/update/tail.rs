@@ -1,7 +1,8 @@
-//! The last records of a copy: for members that are a little behind, for watches, for a log that lost some.
+//! A replica's most recent records, kept for lagging members, for watches, and for repairing a log
+//! that lost records.
 //!
-//! There is one for all readers, and it has a bound: nobody has a queue of their own, and who needs a record that is gone
-//! gets a snapshot, or starts anew.
+//! All readers share one bounded buffer instead of having their own queues. A reader that needs an
+//! evicted record gets a snapshot or starts over.
 
 use super::record::Record;
 use crate::database::Standing;
@@ -10,27 +11,28 @@ use std::collections::VecDeque;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Tail {
-    /// What the first record follows.
+    /// The standing just before the first record.
     before: Standing,
     entries: VecDeque<Entry>,
     weight: usize,
-    /// Bytes of all records that were ever pushed.
+    /// Total size of all records ever pushed, in bytes.
     bytes: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Entry {
     pub(super) record: Record,
-    /// The digest and the standing of the database behind this record.
+    /// The digest and the standing of the database after this record.
     pub(super) digest: u64,
     pub(super) standing: Standing,
-    /// Bytes of all records up to this one.
+    /// Cumulative size up to and including this record, in bytes.
     pub(super) bytes: u64,
 }
 
 impl Tail {
-    /// Its bound in memory. It lasts longer than a snapshot takes to arrive at whoever is as fast as the owner writes: a
-    /// snapshot is a quarter of the 15 MiB or more of records in it.
+    /// Memory limit, in bytes. A full tail holds at least 15 MiB of records, and a snapshot is a
+    /// quarter of that. The tail therefore outlasts a snapshot transfer to any member that receives
+    /// as fast as the owner writes.
     pub(super) const WEIGHT_MAX: usize = 48 * 1024 * 1024;
 
     pub(super) fn behind(before: Standing) -> Self {
@@ -57,7 +59,8 @@ impl Tail {
         }
     }
 
-    /// The records behind this position, oldest first; none at all when the next one is gone, or was never here.
+    /// Returns the records after `position`, oldest first, or `None` if the next record was evicted
+    /// or was never in the tail.
     pub(super) fn after(&self, position: Position) -> Option<impl Iterator<Item = &Entry>> {
         let at = if position == self.before.position {
             0
@@ -67,18 +70,18 @@ impl Tail {
         Some(self.entries.range(at..))
     }
 
-    /// The entry of the record at this very position.
+    /// Returns the entry at exactly `position`.
     pub(super) fn at(&self, position: Position) -> Option<&Entry> {
         self.entries.get(self.index(position)?)
     }
 
-    /// All of them, oldest first.
+    /// Returns all entries, oldest first.
     pub(super) fn entries(&self) -> impl DoubleEndedIterator<Item = &Entry> {
         self.entries.iter()
     }
 
-    /// How many bytes of records there are behind this position, up to the other; as many as there are, when the first is
-    /// gone.
+    /// Returns the size in bytes of the records after `from`, up to `to`. Counts from the oldest
+    /// record if `from` was evicted.
     pub(super) fn bytes_between(&self, from: Position, to: Position) -> u64 {
         let upto = |position| self.at(position).map(|entry| entry.bytes);
         let oldest = self.entries.front();
@@ -93,8 +96,9 @@ impl Tail {
         (entry.record.position() == position).then_some(at)
     }
 
-    /// Puts before it what an older tail of the same history has: so readers go on where they were. Another history may have had
-    /// an epoch of the same number, and a record at the same place.
+    /// Prepends the records of an older tail of the same history, so that readers can resume at
+    /// their positions. Positions alone do not identify a history: another one may have used the
+    /// same epoch number and index.
     pub(super) fn prepend(&mut self, older: &Self) {
         let meets = older.at(self.before.position);
         let joins = older.before.position.place < self.before.position.place

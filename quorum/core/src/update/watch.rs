@@ -1,7 +1,8 @@
-//! Watches: whole transactions in their order, from a position on, at any node.
+//! Watches, which deliver whole transactions in order, from a given position, on any node.
 //!
-//! A watch is a position and a text that keys begin with, and both are the watcher's: nothing is kept for it here, so it goes
-//! on at another node as it went on at this one. First read and first position come from one state of one copy.
+//! A watch consists of a position and a key prefix. The watcher holds both and the node keeps no
+//! state, so a watch can resume on another node. The initial read and the initial position come
+//! from the same state of one replica.
 
 use super::copy::{Copy, Reached};
 use super::guards::Guard;
@@ -9,24 +10,26 @@ use super::record::Record;
 use crate::database::{Effect, Transaction};
 use crate::ids::Position;
 
-/// What a watch is shown.
+/// The result of polling a watch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Watched {
-    /// These transactions, oldest first, and where to watch from next. There may be none, and the position may have moved on
-    /// all the same.
+    /// The matching transactions, oldest first, and the position to resume from. The position may
+    /// advance even if no transaction matched.
     Shown {
         /// The transactions.
         records: Vec<Record>,
-        /// Everything up to here has been looked at.
+        /// The last position examined.
         upto: Position,
     },
-    /// The next one is gone, or was never of this history: read everything anew, and watch from there.
+    /// The next record was evicted or belongs to another history. The watcher must read everything
+    /// again and watch from the new position.
     StartAnew,
 }
 
 impl Copy {
-    /// What has happened behind this position at the key `below` or below it, or above it when that deleted it; everything
-    /// for an empty text. Looks at most at `most` transactions.
+    /// Returns the transactions after `after` that change the key `below` or a descendant, or
+    /// delete an ancestor. An empty `below` matches everything. Examines at most `most`
+    /// transactions.
     #[must_use]
     pub fn watch(&self, after: Position, below: &str, most: usize) -> Watched {
         let waits =

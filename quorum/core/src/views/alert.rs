@@ -1,19 +1,19 @@
-//! The events that nodes tell of, and what an alert makes of each.
+//! The events that nodes emit, and the alert for each.
 //!
-//! Alerts speak to agents that were written for Pacemaker. It knows nodes, fencing and operations of resources; whatever it has no
-//! word for is of the kind `cluster`.
+//! Alerts go to agents written for Pacemaker, which knows nodes, fencing and resource operations.
+//! All other events have the kind `cluster`.
 
-/// What an agent is told of an event, beside whom it is about.
+/// The details of an event that an agent receives in addition to its subject.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Alert {
-    /// A node came or went: what it is now.
+    /// A node joined or left. Contains its new state.
     Node(&'static str),
     /// The quorum disk refuses a node from now on.
     Fencing,
     /// An operation on a resource, and the exit code that an OCF agent would have given.
     Resource(&'static str, u8),
-    /// Something that Pacemaker does not know.
+    /// An event with no Pacemaker equivalent.
     Cluster,
 }
 
@@ -60,18 +60,18 @@ pub const EVENTS: &[(&str, Alert)] = &[
     ("unreadable", Alert::Cluster),
 ];
 
-/// What `alerts/NAME/events` means when nobody has set it: the alerts that Pacemaker sends of itself.
+/// The default of `alerts/NAME/events`: the alerts that Pacemaker sends by default.
 const EVENTS_BY_DEFAULT: [&str; 3] = ["node", "fencing", "resource"];
 
 impl Alert {
-    /// The alert of an event.
+    /// Returns the alert for an event.
     #[must_use]
     pub fn of(event: &str) -> Self {
         let known = EVENTS.iter().find(|(name, _)| *name == event);
         known.map_or(Self::Cluster, |(_, alert)| *alert)
     }
 
-    /// What `CRM_alert_kind` says.
+    /// Returns the value of `CRM_alert_kind`.
     #[must_use]
     pub const fn kind(self) -> &'static str {
         match self {
@@ -83,7 +83,8 @@ impl Alert {
     }
 }
 
-/// Does whoever chose these want to hear of this event? They are names of events, kinds of alerts, or `all`.
+/// Returns whether the filter `chosen` selects `event`. Each entry is an event name, an alert kind,
+/// or `all`.
 #[must_use]
 pub fn is_chosen(chosen: Option<&[String]>, event: &str) -> bool {
     let kind = Alert::of(event).kind();
@@ -94,7 +95,7 @@ pub fn is_chosen(chosen: Option<&[String]>, event: &str) -> bool {
     }
 }
 
-/// Can this be chosen?
+/// Validates one entry of an event filter.
 pub(super) fn check_choice(one: &str) -> Result<(), String> {
     let mut names = EVENTS.iter();
     if one == "all" || names.any(|(name, alert)| *name == one || alert.kind() == one) {

@@ -1,4 +1,4 @@
-//! What is there once for a cluster, and the types of resources that somebody has added.
+//! Cluster-wide settings, and user-defined resource types.
 
 use super::fields::{CLUSTER, TYPE};
 use super::read::{Broken, Reader};
@@ -8,35 +8,36 @@ use crate::ids::{DiskSince, Epoch, Position};
 use minicbor::{Decode, Encode};
 use std::time::Duration;
 
-/// The cluster itself.
+/// Cluster-wide settings and state.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 #[non_exhaustive]
 pub struct Cluster {
-    /// Its name; empty before it is created.
+    /// The cluster's name; empty until the cluster is created.
     pub name: String,
-    /// Which set of times it lives by.
+    /// The timing profile.
     pub profile: Option<String>,
-    /// How it reserves its quorum disk: `pr` or `scsi2`.
+    /// The reservation mode of the quorum disk: `pr` or `scsi2`.
     pub mode: Option<String>,
-    /// The quorum disk, by its wwid; of several, the first.
+    /// The WWID of the quorum disk, or of the first disk in a set.
     pub disk: Option<String>,
-    /// The quorum disks, once the cluster has had or wanted more than the one.
+    /// The set of quorum disks, once more than one disk has been used or requested.
     pub disks: Option<DiskSet>,
-    /// The level of formats and protocols that all nodes know.
+    /// The format and protocol level that all nodes support.
     pub level: u32,
-    /// Somebody has stopped it: its groups are wanted, and do not run.
+    /// Whether an operator has stopped the cluster. Its groups remain wanted but do not run.
     pub stopped: bool,
-    /// Somebody works on what it stands on, until then at the latest, in milliseconds since 1970: all its groups are held.
+    /// When the maintenance hold on all groups expires, in milliseconds since 1970.
     pub held_until_ms: Option<u64>,
-    /// The quorum disk goes to another node.
+    /// The pending hand-over of the quorum disk to another node.
     pub hand_over: Option<HandOver>,
-    /// The present quorum disk, if the cluster has come to it from another one: nodes that knew that one find it by this.
+    /// The location of the current quorum disk, if it replaced another. Nodes that knew the old
+    /// disk use this to find the new one.
     pub came_to: Option<DiskPlace>,
-    /// The change that made it the quorum disk.
+    /// The change that selected the current quorum disk.
     pub disk_since: DiskSince,
-    /// The disk that is to be the quorum disk.
+    /// The disk requested as the next quorum disk.
     pub next_disk: Option<DiskPlace>,
-    /// The change that wants it.
+    /// The position of the change that requested `next_disk`.
     pub next_disk_since: Option<Position>,
 }
 
@@ -44,28 +45,30 @@ pub struct Cluster {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
 #[non_exhaustive]
 pub struct DiskPlace {
-    /// Its world-wide name.
+    /// The disk's WWID.
     #[n(0)]
     pub wwid: String,
-    /// How the node calls it on which somebody named it.
+    /// The disk's name on the node where the operator specified it.
     #[n(1)]
     pub name: String,
-    /// The bytes of it that the log has; all when there are none.
+    /// The byte range of the log, or `None` for the whole disk.
     #[n(2)]
     pub log_bytes: Option<(u64, u64)>,
 }
 
-/// An owner's order to itself: stop what is on the quorum disk, then give the disk to this node.
+/// An owner's recorded intent to stop the groups on the quorum disk and then hand the disk to
+/// another node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct HandOver {
-    /// Who is to have it.
+    /// The node that will receive the disk.
     pub to: String,
-    /// Since when. It is over with the epoch of that position, whoever owns the disk then.
+    /// The position of the request. The request expires with that epoch, regardless of which node
+    /// owns the disk next.
     pub since: Position,
 }
 
 impl DiskPlace {
-    /// A disk with this world-wide name, and how somebody calls it.
+    /// Creates a location from a disk's WWID and its user-supplied name.
     #[must_use]
     pub const fn new(wwid: String, name: String, log_bytes: Option<(u64, u64)>) -> Self {
         Self {
@@ -77,13 +80,15 @@ impl DiskPlace {
 }
 
 impl DiskPlace {
-    /// Has it a world-wide name? Else it has that by which one host calls it, and no other host would find it.
+    /// Returns whether the disk has a real WWID. Otherwise `wwid` is a host-local name, by which no
+    /// other host could find the disk.
     #[must_use]
     pub fn has_name(&self) -> bool {
         self.wwid != self.name
     }
 
-    /// Its name in a sentence. That of a node's or a witness's disk is cut before its addresses and its key.
+    /// Returns the name to use in messages. Omits the addresses and key of a disk hosted by a node
+    /// or witness.
     #[must_use]
     pub fn short_name(&self) -> &str {
         let is_hosted = |(machine, _): &(&str, &str)| {
@@ -93,7 +98,7 @@ impl DiskPlace {
         hosted.map_or(&self.name, |(machine, _)| machine)
     }
 
-    /// What a new log says of the disk that it is on.
+    /// Returns the effects with which a new log records its own disk.
     #[must_use]
     pub fn effects(&self) -> Vec<Effect> {
         let Self {
@@ -114,7 +119,7 @@ impl DiskPlace {
             .collect()
     }
 
-    /// Does this key say which disk is the quorum disk, or is to be it?
+    /// Returns whether `key` describes the current or the next quorum disk.
     #[must_use]
     pub fn is_told_by(&self, key: &Key) -> bool {
         let wishes = ["disk", "next_disk", "next_disk_since"];
@@ -125,14 +130,14 @@ impl DiskPlace {
     }
 }
 
-/// The keys that say how the present quorum disk is found, and those for the next one.
+/// The keys that locate the current quorum disk, and those that locate the next one.
 pub(crate) const DISK: [&str; 3] = ["disk_name", "disk_from", "disk_end"];
 pub(crate) const NEXT_DISK: [&str; 3] = ["next_disk_name", "next_disk_from", "next_disk_end"];
-/// Those that say which change named the present one.
+/// The keys that record which change selected the current quorum disk.
 pub(crate) const DISK_SINCE: [&str; 2] = ["disk_since", "disk_recovered_ms"];
 
 impl DiskSince {
-    /// What a new log says of the change that begins it.
+    /// Returns the effects with which a new log records the change that started it.
     #[must_use]
     pub fn effects(self) -> Vec<Effect> {
         let [position, recovered] = DISK_SINCE;
@@ -146,7 +151,8 @@ impl DiskSince {
         ]
     }
 
-    /// Earlier versions did not note the change. That there was one shows in how the disk is found.
+    /// Placeholder for a disk change by an earlier version, which did not record the position. Such
+    /// a change is evident only from the keys that locate the disk.
     const UNKNOWN: Self = Self {
         position: Position {
             epoch: Epoch(0),
@@ -157,22 +163,23 @@ impl DiskSince {
 }
 
 impl Cluster {
-    /// Where it stands that all groups are held.
+    /// The key of the cluster-wide hold.
     pub(crate) const HOLD: &str = "cluster/held_until_ms";
-    /// Nobody holds a whole cluster for longer.
+    /// Maximum duration of a cluster-wide hold.
     pub const HOLD_MAX: Duration = Duration::from_hours(7 * 24);
 
-    /// Is the time of a hold over? A clock that was set back by years may not make it last for years.
+    /// Returns whether the hold has expired. Setting the clock back by years must not extend a hold
+    /// by years.
     pub(crate) fn hold_is_over(&self, wall_ms: u64) -> bool {
         let left = |until: u64| u128::from(until.saturating_sub(wall_ms));
         let is_over = |until| left(until) == 0 || left(until) > Self::HOLD_MAX.as_millis();
         self.held_until_ms.is_some_and(is_over)
     }
 
-    /// Reads it.
+    /// Reads the cluster's settings from the database.
     ///
     /// # Errors
-    /// [`Broken`].
+    /// Returns [`Broken`] if a value is invalid.
     pub fn of(database: &Database) -> Result<Self, Broken> {
         let read = Reader::new(database, "cluster", CLUSTER);
         let (to, since) = (read.text("disk_to")?, read.position("disk_to_since")?);
@@ -215,23 +222,23 @@ impl Cluster {
     }
 }
 
-/// A type of resource that somebody has added to those that every node has.
+/// A user-defined resource type, as opposed to a built-in one.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub struct ResourceType {
-    /// Its name.
+    /// The type's name.
     pub name: String,
     /// The program that runs such a resource, with its arguments.
     pub program: Vec<String>,
-    /// The nodes that have what it needs; all when none is named.
+    /// The nodes that support this type; empty means all.
     pub only: Vec<String>,
 }
 
 impl ResourceType {
-    /// Reads one.
+    /// Reads the type `name` from the database.
     ///
     /// # Errors
-    /// [`Broken`].
+    /// Returns [`Broken`] if a value is invalid.
     pub fn of(database: &Database, name: &str) -> Read<Self> {
         let above = format!("types/{name}");
         if database.below(&above).next().is_none() {

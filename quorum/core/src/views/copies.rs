@@ -13,19 +13,19 @@ use minicbor::{Decode, Encode};
 pub struct Copies {
     /// The nodes whose copies have every acknowledged write.
     pub current: Vec<String>,
-    /// The entry that wrote this record. A request for another record has to name it.
+    /// The entry that wrote this record. A request to replace the record must cite this position.
     pub at: Position,
     /// When each copy that was current became stale.
     pub stale: Vec<Failure>,
     /// The last entry by which an operator chose a copy and accepted a loss.
     pub accepted: Option<Position>,
-    /// The last of those entries that has named a restored copy.
+    /// The last entry by which an operator chose a restored copy.
     pub restored: Option<Position>,
     /// For each resource that has one, a point that every current copy contains.
     pub marks: Marks,
-    /// What is promised if that is less than every write on every current copy.
+    /// The write guarantee, if it is weaker than every write on every current copy.
     pub quorum: Option<Quorum>,
-    /// When an operator last asked for each of these copies to be filled anew.
+    /// When an operator last requested a refill of each listed copy.
     pub refills: Vec<Failure>,
     /// The cluster's protocol level when the group first ran; level 1 stands for any before 3.
     pub first_level: Level,
@@ -56,7 +56,7 @@ impl Quorum {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 #[non_exhaustive]
 pub struct Replication {
-    /// No write is acknowledged that only one copy has.
+    /// Whether a write must reach more than one copy before it is acknowledged.
     pub is_strict: bool,
     /// How many standbys have to confirm a write; `None` for all that are current.
     pub acks: Option<usize>,
@@ -74,7 +74,7 @@ impl Replication {
         })
     }
 
-    /// Whether the copy on this node is never waited for.
+    /// Returns whether writes never wait for the copy on `node`.
     #[must_use]
     pub fn is_asynchronous(&self, node: &str) -> bool {
         self.asynchronous.iter().any(|one| one == node)
@@ -118,7 +118,7 @@ impl Copies {
         }))
     }
 
-    /// Whether this node's copy is current.
+    /// Returns whether the copy on `node` is current.
     #[must_use]
     pub fn names(&self, node: &str) -> bool {
         self.current.iter().any(|one| one == node)
@@ -133,17 +133,18 @@ impl Copies {
 }
 
 impl Resource {
-    /// The parameter that gives an agent or a type of the user's own a standby on each node.
+    /// The parameter that gives an agent or a user-defined type a standby on each node.
     pub const STANDBYS: &str = "standbys";
 
-    /// Whether each node of its group keeps a copy of its data.
+    /// Returns whether each node of the group keeps a copy of this resource's data.
     #[must_use]
     pub fn is_replicated(&self) -> bool {
         let standbys = self.parameters.get(Self::STANDBYS);
         Self::replicates(&self.kind, standbys.map(String::as_str))
     }
 
-    /// The same for a type and the value of its parameter [`Self::STANDBYS`].
+    /// Returns whether a resource of type `kind` is replicated, given its parameter
+    /// [`Self::STANDBYS`].
     #[must_use]
     pub fn replicates(kind: &str, standbys: Option<&str>) -> bool {
         let can_choose = kind == "program" || kind.starts_with("ocf:");
@@ -152,12 +153,12 @@ impl Resource {
 }
 
 impl Group {
-    /// Its replicated resources.
+    /// Returns the group's replicated resources.
     pub fn replicated(&self) -> impl Iterator<Item = &Resource> {
         self.resources.values().filter(|one| one.is_replicated())
     }
 
-    /// Whether this node keeps a copy of its data.
+    /// Returns whether `node` keeps a copy of the group's data.
     #[must_use]
     pub fn has_copy_on(&self, node: &str) -> bool {
         let is_allowed = self.only.is_empty() || self.only.iter().any(|one| one == node);

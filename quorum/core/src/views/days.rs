@@ -27,14 +27,14 @@ impl Default for Days {
 }
 
 impl Days {
-    /// Whether the set contains this day, counted from Monday as 0.
+    /// Returns whether the set contains `day`, where Monday is 0.
     #[must_use]
     pub const fn has(self, day: u8) -> bool {
         self.bits & (1 << (day % 7)) != 0
     }
 }
 
-/// The days in their order, as in `Sat,Sun`.
+/// Lists the days in order, as in `Sat,Sun`.
 impl fmt::Display for Days {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let days = (0..).zip(NAMES).filter(|(day, _)| self.has(*day));

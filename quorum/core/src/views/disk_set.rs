@@ -1,7 +1,7 @@
 //! The quorum disks of a cluster, of which a majority decides.
 //!
-//! Each list of disks is one key of the database, with three texts for a disk: its world-wide name, how a node calls it, and the
-//! bytes of its log (`FROM-END`, or `all`).
+//! Each list of disks is one database key, with three strings per disk: its WWID, its name on a
+//! node, and the byte range of its log (`FROM-END`, or `all`).
 
 use super::read::{Broken, Reader};
 use super::{DiskPlace, Edit, key};
@@ -11,26 +11,28 @@ use crate::database::{Effect, Transaction, Value};
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 #[non_exhaustive]
 pub struct DiskSet {
-    /// The disks that count.
+    /// The current voting disks.
     pub present: Vec<DiskPlace>,
-    /// While the set changes: the new one, which counts as well.
+    /// The new set during a reconfiguration. These disks vote too.
     pub next: Vec<DiskPlace>,
-    /// The set that somebody wants. The owner prepares its disks, and then makes it the next one.
+    /// The requested set. The owner prepares these disks and then moves them to `next`.
     pub wanted: Vec<DiskPlace>,
     /// Disks without a vote, which the owner keeps current.
     pub spares: Vec<DiskPlace>,
-    /// The world-wide names of those to which the owner cannot write.
+    /// The WWIDs of the disks to which the owner cannot write.
     pub silent: Vec<String>,
 }
 
 impl DiskSet {
-    /// What stands where earlier versions read the name of the quorum disk. No disk has it, so they own nothing.
+    /// Placeholder stored where earlier versions read the quorum disk's name. It matches no disk,
+    /// so those versions never become owner.
     pub const NO_SINGLE_DISK: &str = "several quorum disks";
-    /// Who orders what an owner does to the set by itself.
+    /// The requester recorded for the owner's automatic changes to the set.
     pub const ORDERED_BY: &str = "quorum disks";
-    /// The numbers of disks that a set may have. An even number survives no more losses than the odd one below it.
+    /// The numbers of disks that a set may have. An even number survives no more losses than the
+    /// odd one below it.
     pub const SIZES: [usize; 3] = [1, 3, 5];
-    /// The most spares.
+    /// Maximum number of spares.
     pub const SPARES_MAX: usize = 4;
 
     pub(crate) const KEYS: [&str; 5] = [
@@ -41,7 +43,7 @@ impl DiskSet {
         "silent_disks",
     ];
 
-    /// A set of these disks.
+    /// Creates a set with the given voting disks.
     #[must_use]
     pub fn of(present: Vec<DiskPlace>) -> Self {
         Self {
@@ -81,7 +83,7 @@ impl DiskSet {
         }
     }
 
-    /// Takes over what this transaction changes of the disks that count.
+    /// Applies a transaction's changes to the lists of voting disks.
     pub(crate) fn follow(&mut self, transaction: &Transaction) {
         let [present, next, ..] = Self::KEYS;
         for effect in transaction.effects() {
@@ -99,18 +101,20 @@ impl DiskSet {
         }
     }
 
-    /// How many of the present disks are a majority.
+    /// Returns the size of a majority of the current set.
     #[must_use]
     pub const fn needed(&self) -> usize {
         majority(self.present.len())
     }
 
-    /// Do the disks that `has` picks by their world-wide names decide? During a change that takes a majority of both sets.
+    /// Returns whether the disks whose WWIDs satisfy `has` form a quorum. A reconfiguration
+    /// requires a majority of both sets.
     pub fn decides(&self, has: impl Fn(&str) -> bool) -> bool {
         self.agreed(|wwid| has(wwid).then_some(())).is_some()
     }
 
-    /// The highest value that a majority has reached, of both sets during a change: a proof, or a position.
+    /// Returns the highest value, such as a proof or a position, that a majority has reached. A
+    /// reconfiguration requires a majority of both sets.
     pub fn agreed<T: Ord + Copy>(&self, of: impl Fn(&str) -> Option<T>) -> Option<T> {
         let reached = |disks: &[DiskPlace]| {
             let mut values: Vec<T> = disks.iter().filter_map(|disk| of(&disk.wwid)).collect();
@@ -124,18 +128,18 @@ impl DiskSet {
         Some(present.min(reached(&self.next)?))
     }
 
-    /// The disks that have a vote. One that stays during a change comes twice.
+    /// Returns the voting disks. During a reconfiguration, a disk in both sets appears twice.
     pub fn voters(&self) -> impl Iterator<Item = &DiskPlace> + Clone {
         self.present.iter().chain(&self.next)
     }
 
-    /// Has this disk a vote?
+    /// Returns whether the disk has a vote.
     #[must_use]
     pub fn counts(&self, wwid: &str) -> bool {
         self.voters().any(|disk| disk.wwid == wwid)
     }
 
-    /// Every disk that is named, once.
+    /// Returns all listed disks, without duplicates.
     #[must_use]
     pub fn all(&self) -> Vec<&DiskPlace> {
         let mut all: Vec<&DiskPlace> = Vec::new();
@@ -147,14 +151,14 @@ impl DiskSet {
         all
     }
 
-    /// The disk with this world-wide name.
+    /// Looks up a disk by WWID.
     #[must_use]
     pub fn place(&self, wwid: &str) -> Option<&DiskPlace> {
         let mut all = self.voters().chain(&self.wanted).chain(&self.spares);
         all.find(|disk| disk.wwid == wwid)
     }
 
-    /// The disks that count when every change that was asked for is made.
+    /// Returns the disks that will vote once all requested changes are complete.
     #[must_use]
     pub fn aim(&self) -> &[DiskPlace] {
         let lists = [&self.wanted, &self.next];
@@ -162,13 +166,13 @@ impl DiskSet {
         asked.unwrap_or(&self.present)
     }
 
-    /// Can the owner write to this disk, as far as it has reported?
+    /// Returns whether the owner can write to the disk, according to its last report.
     #[must_use]
     pub fn responds(&self, wwid: &str) -> bool {
         !self.silent.iter().any(|silent| silent == wwid)
     }
 
-    /// How many more disks may fail before the cluster is without an owner.
+    /// Returns how many more disks can fail without leaving the cluster ownerless.
     #[must_use]
     pub fn may_fail(&self) -> usize {
         let sets = [&self.present, &self.next];

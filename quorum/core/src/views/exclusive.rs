@@ -1,4 +1,5 @@
-//! What only one resource may use: a systemd unit, a guest, a mount point, a data directory, a port.
+//! What only one resource may use: a systemd unit, a guest, a mount point, a data directory, a
+//! port.
 //!
 //! A unit or a guest in two resources could run on two nodes at once, so it is exclusive in the
 //! whole cluster. Directories and ports belong to a node, so they conflict only if one node may run
@@ -16,7 +17,7 @@ const POSTGRESQL_PORT: u16 = 5432;
 /// The default port of a `mirror` is this plus its minor number.
 const FIRST_MIRROR_PORT: u16 = 7700;
 
-/// One such thing, spelled so that equal things compare equal.
+/// An object that only one resource may use, normalized for comparison.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Exclusive {
     Unit(String),
@@ -44,12 +45,13 @@ impl fmt::Display for Exclusive {
 pub struct Duplicate {
     /// The resources, each as `GROUP.RESOURCE`, in alphabetical order.
     pub resources: [String; 2],
-    /// What they share, such as `the mount point /srv`.
+    /// The shared object, such as `the mount point /srv`.
     pub shared: String,
 }
 
 impl Resource {
-    /// What no other resource may use. A parameter that is missing or malformed claims nothing.
+    /// Returns the objects that this resource claims exclusively. A missing or malformed parameter
+    /// claims nothing.
     pub(super) fn exclusives(&self) -> Vec<Exclusive> {
         let text = |name: &str| self.parameters.get(name).map(String::as_str);
         let number = |name: &str| text(name)?.parse::<u16>().ok();
@@ -74,28 +76,29 @@ impl Resource {
         found.into_iter().flatten().collect()
     }
 
-    /// The single address that its port is bound to, or `None` if it may be any address.
+    /// Returns the address that the resource listens on, or `None` if it may be any address.
     fn listen_address(&self) -> Option<IpAddr> {
         let address: IpAddr = self.parameters.get("address")?.parse().ok()?;
         (!address.is_unspecified()).then_some(address)
     }
 }
 
-/// The path without empty and `.` components. Links and `..` need a host to resolve them.
+/// Removes empty and `.` components. Links and `..` can only be resolved on a host.
 fn normalize(path: &str) -> String {
     let parts = path.split('/').filter(|part| !["", "."].contains(part));
     format!("/{}", parts.collect::<Vec<_>>().join("/"))
 }
 
 impl Views {
-    /// All duplicates. Changes refuse new ones, but a database of an earlier version may have some.
+    /// Returns all duplicates. New ones are rejected, but a database from an earlier version may
+    /// contain some.
     #[must_use]
     pub fn duplicates(&self) -> BTreeSet<Duplicate> {
         let groups = self.groups.values().filter(|group| !group.deleting);
         groups.flat_map(|group| self.duplicates_of(group)).collect()
     }
 
-    /// The duplicates that a resource of this group is part of.
+    /// Returns the duplicates that involve a resource of `group`.
     pub(crate) fn duplicates_of(&self, group: &Group) -> BTreeSet<Duplicate> {
         let mut found = BTreeSet::new();
         for resource in group.resources.values() {
@@ -119,7 +122,7 @@ impl Views {
     }
 }
 
-/// Whether the second resource also uses this exclusive thing of the first.
+/// Returns whether the second resource conflicts with the first over `exclusive`.
 fn conflict(
     exclusive: &Exclusive,
     (group, resource): (&Group, &Resource),

@@ -1,4 +1,4 @@
-//! The keys of the database, each once: what may stand there, and who sets it.
+//! The database schema: the valid values of each key, and who may set it.
 
 use super::alert::check_choice;
 use super::check_name;
@@ -9,37 +9,37 @@ use crate::database::Value;
 use crate::ids::Position;
 use crate::migration::Stage;
 
-/// What may stand at a key.
+/// The type of a key's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Form {
-    /// A text for people or programs, of at most so many bytes.
+    /// A string with the given maximum length in bytes.
     Text(usize),
     /// One of these words.
     Word(&'static [&'static str]),
     /// The name of an object.
     Name,
-    /// Names of objects, each once.
+    /// A list of distinct object names.
     Names,
-    /// Texts in an order.
+    /// An ordered list of strings.
     Texts,
     /// Events, or kinds of alerts.
     Events,
     /// Yes or no.
     Flag,
-    /// A number from the first to the second.
+    /// An integer in the given inclusive range.
     Number(i64, i64),
     /// A position in the log.
     Position,
     /// The addresses of a network, such as `10.0.0.0/24`.
     Prefix,
-    /// When a group goes back to the node that it prefers.
+    /// A failback policy.
     Failback,
-    /// Moments, in milliseconds since 1970.
+    /// Timestamps, in milliseconds since 1970.
     Moments,
-    /// Moments, each with the name of a node.
+    /// Timestamps, each with a node name.
     Failures,
-    /// At most so many bytes.
+    /// Binary data with the given maximum length in bytes.
     Bytes(usize),
     /// Days of the week, such as `Sat,Sun` or `Mon-Fri`.
     Days,
@@ -48,22 +48,22 @@ pub enum Form {
 /// Who may set a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum By {
-    /// People, with `set`.
+    /// Operators, with `set`.
     People,
-    /// People, with a command of its own.
+    /// Operators, with a dedicated command.
     Command,
-    /// The cluster. It is no configuration, but the state of things, or the identity of a node.
+    /// The cluster itself. The key holds runtime state or a node's identity, not configuration.
     Cluster,
 }
 
 /// One key of an object.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Field {
-    /// The last name of the key.
+    /// The last component of the key.
     pub name: &'static str,
-    /// What may stand there.
+    /// The type of the value.
     pub form: Form,
-    /// Who sets it.
+    /// Who may set the key.
     pub by: By,
 }
 
@@ -82,16 +82,16 @@ const fn command(name: &'static str, form: Form) -> Field {
     Field { name, form, by }
 }
 
-/// As many texts a list may have.
+/// Maximum number of entries in a list.
 const TEXTS_MAX: usize = 256;
-/// The longest text of a value that people set.
+/// Maximum length of a string set by an operator, in bytes.
 pub(super) const TEXT_BYTES_MAX: usize = 4096;
-/// A day, in seconds: no time of a resource is longer.
+/// One day in seconds, the upper limit of a resource's timeouts and intervals.
 const DAY_S: i64 = 86_400;
 
-/// The longest way in which a host names a disk.
+/// Maximum length of a host's name for a disk, in bytes.
 const DISK_NAME_MAX: usize = 1024;
-/// In MiB, up to a pebibyte.
+/// A memory size in MiB, up to a pebibyte.
 const MEMORY: Form = Form::Number(1, 1 << 30);
 const PROCESSORS: Form = Form::Number(1, 1 << 20);
 
@@ -121,7 +121,7 @@ pub(super) const CLUSTER: &[Field] = &[
     cluster("held_until_ms", Form::Number(0, i64::MAX)),
     cluster("disk_to", Form::Name),
     cluster("disk_to_since", Form::Position),
-    // Earlier versions have set it.
+    // Written by earlier versions.
     cluster("disk_to_until_ms", Form::Number(0, i64::MAX)),
 ];
 
@@ -150,7 +150,7 @@ pub(super) const NETWORK: &[Field] = &[
 
 pub(super) const TYPE: &[Field] = &[people("program", Form::Texts), people("only", Form::Names)];
 
-/// Programs that are told of events.
+/// The keys of an alert, which notifies a program of events.
 pub(super) const ALERT: &[Field] = &[
     people("program", Form::Text(256)),
     people("to", Form::Text(256)),
@@ -158,7 +158,7 @@ pub(super) const ALERT: &[Field] = &[
     people("url_file", Form::Text(256)),
 ];
 
-/// Where the nodes answer over the network: `access/https`.
+/// The keys of the nodes' HTTPS listener, under `access/https`.
 pub(super) const ACCESS: &[Field] = &[
     people("port", Form::Number(1, 65_535)),
     people("network", Form::Text(64)),
@@ -167,7 +167,7 @@ pub(super) const ACCESS: &[Field] = &[
     people("key", Form::Text(TEXT_BYTES_MAX)),
 ];
 
-/// Who may ask over the network. The token itself is nowhere in the database.
+/// The keys of a token for network access. The token itself is never stored in the database.
 pub(super) const TOKEN: &[Field] = &[
     people("sha256", Form::Text(64)),
     people("may", Form::Word(&["look", "operate", "administer"])),
@@ -249,13 +249,15 @@ pub(super) const RESOURCE: &[Field] = &[
     cluster("running", Form::Text(32 * 1024)),
 ];
 
-/// So much the files may have that travel with one resource.
+/// Maximum total size of the files that move with one resource, in bytes.
 pub const FILES_BYTES_MAX: usize = 128 * 1024;
 
-/// The longest name of a type: `ocf:heartbeat:IPaddr2` has colons, so it is no name of an object.
+/// Maximum length of a type name. The rules for object names do not apply, because a name such as
+/// `ocf:heartbeat:IPaddr2` contains colons.
 pub(super) const NAME_OF_KIND_MAX: usize = 128;
 
-/// The keys that the objects of a kind have: `cluster`, `nodes`, `networks`, `types`, `alerts`, `groups` or `resources`.
+/// Returns the fields of a kind of object: `cluster`, `nodes`, `networks`, `types`, `alerts`,
+/// `groups` or `resources`.
 #[must_use]
 pub fn fields_of(objects: &str) -> &'static [Field] {
     match objects {
@@ -272,7 +274,7 @@ pub fn fields_of(objects: &str) -> &'static [Field] {
     }
 }
 
-/// The field of a whole key, such as `groups/web/prefer`; none when the cluster knows no such key.
+/// Returns the field for a full key such as `groups/web/prefer`, or `None` if the key is unknown.
 #[must_use]
 pub fn form_of(key: &str) -> Option<Field> {
     let names: Vec<&str> = key.split('/').collect();
@@ -297,10 +299,10 @@ pub fn form_of(key: &str) -> Option<Field> {
 }
 
 impl Form {
-    /// May this value stand here?
+    /// Validates a value against this type.
     ///
     /// # Errors
-    /// What is wrong with it, in words that go behind the key.
+    /// Returns the reason, phrased to follow the key's name.
     pub fn check(self, value: &Value) -> Result<(), String> {
         match self {
             Self::Text(bytes_max) => {
@@ -368,10 +370,10 @@ impl Form {
         }
     }
 
-    /// The value that a person typed here.
+    /// Parses and validates user input.
     ///
     /// # Errors
-    /// What is wrong with it, in words that go behind the key.
+    /// Returns the reason, phrased to follow the key's name.
     pub fn parse(self, typed: &str) -> Result<Value, String> {
         let value = match self {
             Self::Text(_)
@@ -419,7 +421,7 @@ fn list(value: &Value) -> Result<&[String], String> {
     Ok(texts)
 }
 
-/// A text without characters that change a terminal, a header or a line of a file.
+/// Rejects control characters, which could affect a terminal, a header or a line of a file.
 fn plain(text: &str) -> Result<(), String> {
     let control = text.chars().any(char::is_control);
     (!control)

@@ -1,4 +1,4 @@
-//! One group, as the database has it: what people want of it, and where it is.
+//! The database's view of a group: its desired state and its placement.
 
 use super::fields::GROUP;
 use super::guest::{self, Size};
@@ -11,102 +11,104 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-/// One group.
+/// A group of resources that move together.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub struct Group {
-    /// Its name.
+    /// The group's name.
     pub name: String,
 
-    /// People want it to run.
+    /// Whether the group should run.
     pub wanted: bool,
-    /// The nodes that it prefers, the best one first.
+    /// The preferred nodes, best first.
     pub prefer: Vec<String>,
-    /// The nodes that may run it; all when none is named.
+    /// The nodes that may run the group; empty means all.
     pub only: Vec<String>,
-    /// When it goes back to a node that it prefers.
+    /// When the group returns to a preferred node.
     pub failback: Failback,
-    /// The days on which its hours of failback begin.
+    /// The days on which a failback window opens.
     pub failback_days: Days,
-    /// The groups that start before it.
+    /// The groups that start before this group.
     pub after: Vec<String>,
-    /// The groups that it keeps away from.
+    /// The groups that this group avoids sharing a node with.
     pub apart: Vec<String>,
-    /// The groups that it stays with. It follows the first.
+    /// The groups that this group is colocated with. It follows the first in the list.
     pub with: Vec<String>,
-    /// The room that it takes on a node.
+    /// The capacity that the group uses on a node.
     pub size: Size,
-    /// Its guest is moving while it runs.
+    /// The live migration in progress.
     pub migration: Option<Migration>,
-    /// The migration that has led to the present assignment.
+    /// The migration that led to the current assignment.
     pub continues: Option<Position>,
-    /// The targets to which a migration has failed lately, the last one last.
+    /// The targets of recently failed migrations, oldest first.
     pub stayed: Vec<Failure>,
     /// Why the last migration failed.
     pub stayed_why: Option<String>,
-    /// So often it moves by itself in six hours; then it has failed.
+    /// Maximum number of automatic moves in six hours, after which the group counts as failed.
     pub moves_max: u32,
-    /// Hands off: it is neither checked, restarted nor moved. So it is with all groups while the cluster is held, but for one that is
-    /// stopping or moving already.
+    /// Whether the group is held, so that it is not checked, restarted or moved. A cluster-wide
+    /// hold covers all groups except those already stopping or moving.
     pub held: bool,
 
-    /// The node that is named for it: nobody else may run it.
+    /// The group's assignment. Only the assigned node may run the group.
     pub assignment: Option<Assignment>,
-    /// Where an operator sends it next.
+    /// The target of a move requested by an operator.
     pub target: Option<String>,
-    /// Where it was before a planned move: it goes back there when it does not come online.
+    /// The source of a planned move. The group returns there if it fails to come online.
     pub back: Option<String>,
-    /// Where it ran last, while no node is named.
+    /// The node that last ran the group, while the group is unassigned.
     pub last: Option<String>,
-    /// Where it would be if the cluster had not moved it: what a failback undoes.
+    /// The node that would run the group had the cluster not moved it. A failback undoes that move.
     pub displaced: Option<String>,
-    /// The nodes from which the cluster has moved it since somebody sent it anywhere, or a failback did.
+    /// The nodes that the cluster has moved the group away from since the last manual move or
+    /// failback.
     pub away_from: Vec<String>,
-    /// Somebody has seen to it that this assignment's node runs no part of it.
+    /// An assignment for which an operator has confirmed that the node runs no part of the group.
     pub freed: Option<Position>,
-    /// Why it has failed, in words for people.
+    /// A human-readable reason for the group's failure.
     pub failed: Option<String>,
-    /// Somebody has changed or cleared what had failed: its failures are forgotten when its node tries it again.
+    /// Whether an operator has changed or cleared the failed part. The failure history is reset
+    /// when the node retries the group.
     pub mended: bool,
-    /// Where and when it has failed: the last times only.
+    /// The nodes and times of the most recent failures.
     pub failures: Vec<Failure>,
-    /// When it was moved by itself, in milliseconds since 1970: the last times only.
+    /// The times of the most recent automatic moves, in milliseconds since 1970.
     pub moves: Vec<u64>,
-    /// It is forgotten as soon as it has stopped.
+    /// Whether the group will be deleted once it has stopped.
     pub deleting: bool,
-    /// Which copies of its data are current; none unless it is replicated and has run.
+    /// The record of current copies, or `None` unless the group is replicated and has run.
     pub copies: Option<super::Copies>,
-    /// Which copies its writes wait for.
+    /// Which copies the group's writes wait for.
     pub replication: super::Replication,
-    /// The replicated group whose standbys it runs beside.
+    /// The replicated group on whose standby nodes this group runs.
     pub standby_of: Option<String>,
 
-    /// Its resources, by name.
+    /// The group's resources, by name.
     pub resources: BTreeMap<String, Resource>,
 }
 
-/// "This group to that node": one entry of the log, numbered by its position.
+/// A log entry that gives a group to a node, identified by its position.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Assignment {
     /// The node.
     pub node: String,
     /// The position of the entry.
     pub at: Position,
-    /// The node is to stop it and to report that. It stays named meanwhile.
+    /// Whether the node must stop the group and report back. The node remains assigned until then.
     pub released: bool,
 }
 
 impl Group {
-    /// A group moves by itself so often in six hours, unless it says otherwise.
+    /// Default limit on a group's automatic moves in six hours.
     pub const MOVES_MAX: u32 = 10;
 
-    /// The keys that tell of its failures.
+    /// The keys of a group's failure history.
     pub(crate) const FAILURES: &[&str] = &["failed", "failures", "moves", "mended"];
 
-    /// Reads one.
+    /// Reads the group `name` from the database.
     ///
     /// # Errors
-    /// [`Broken`](super::Broken).
+    /// Returns [`Broken`](super::Broken) if a value is invalid.
     pub fn of(database: &Database, name: &str) -> Read<Self> {
         let above = format!("groups/{name}");
         let Some(read) = Reader::of(database, &above, GROUP)? else {
@@ -175,14 +177,14 @@ impl Group {
         }))
     }
 
-    /// The node that is named for it.
+    /// Returns the assigned node.
     #[must_use]
     pub fn node(&self) -> Option<&str> {
         self.assignment.as_ref().map(|a| a.node.as_str())
     }
 
-    /// Whether it may fail back in this minute of this day, counted from Monday as 0. Hours that
-    /// pass midnight belong to the day on which they begin.
+    /// Returns whether the group may fail back at `minute` of `day`, where Monday is 0. A window
+    /// that crosses midnight belongs to the day on which it opens.
     #[must_use]
     pub const fn may_fail_back(&self, day: u8, minute: u16) -> bool {
         let day = match self.failback {
@@ -192,13 +194,15 @@ impl Group {
         self.failback.is_open(minute) && self.failback_days.has(day)
     }
 
-    /// Has the cluster moved it away from this node? An earlier version has noted only the first one of several.
+    /// Returns whether the cluster moved the group away from `node`. Earlier versions recorded only
+    /// the first such node.
     #[must_use]
     pub fn was_moved_from(&self, node: &str) -> bool {
         self.displaced.as_deref() == Some(node) || self.away_from.iter().any(|from| from == node)
     }
 
-    /// Is a part of it on the quorum disk itself? Then it runs where that disk's owner is.
+    /// Returns whether a resource is stored on the quorum disk, in which case the group runs on the
+    /// disk's owner.
     #[must_use]
     pub fn is_on_quorum_disk(&self) -> bool {
         self.resources.values().any(Resource::is_on_quorum_disk)
@@ -208,25 +212,26 @@ impl Group {
 /// When a group goes back to a node that it prefers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub enum Failback {
-    /// Only when an operator moves it.
+    /// Only when an operator moves the group.
     #[default]
     Never,
-    /// As soon as that node has been up for some minutes.
+    /// As soon as the preferred node has been up for a few minutes.
     Always,
-    /// In these hours of the day only.
+    /// Only within a daily window.
     Between {
-        /// The first minute of the day, in local time.
+        /// The start of the window, in minutes since local midnight.
         from: u16,
-        /// The first minute that is too late. A smaller one than `from` is one of the next day.
+        /// The exclusive end of the window, in minutes. A value below `from` refers to the next
+        /// day.
         until: u16,
     },
 }
 
 impl Failback {
-    /// Is it possible in this minute of the day?
+    /// Returns whether failback is allowed at this minute of the day.
     ///
-    /// It goes by what the clock on the wall shows. So on a day of 23 hours the hour that is left out lets nothing back, and
-    /// on a day of 25 hours the hour that comes twice does so twice.
+    /// The window follows wall-clock time. On a 23-hour day no failback happens in the skipped
+    /// hour, and on a 25-hour day the repeated hour counts twice.
     #[must_use]
     pub const fn is_open(self, minute: u16) -> bool {
         match self {
@@ -238,7 +243,7 @@ impl Failback {
     }
 }
 
-/// As people type it.
+/// Formats the policy as a user would type it.
 impl fmt::Display for Failback {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -283,13 +288,13 @@ impl FromStr for Failback {
 /// Where and when a group has failed.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Failure {
-    /// When, in milliseconds since 1970.
+    /// The time of the failure, in milliseconds since 1970.
     pub at_ms: u64,
-    /// On which node.
+    /// The node on which the group failed.
     pub node: String,
 }
 
-/// As it stands in the database.
+/// Formats the failure as it is stored in the database.
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.at_ms, self.node)

@@ -1,4 +1,4 @@
-//! What the database says of a group's guest, of its migration, and of the room that a group takes.
+//! The database's view of a group's guest, its migration, and the capacity that a group uses.
 
 use super::read::{Broken, Reader};
 use super::{Assignment, Group, Resource};
@@ -8,19 +8,19 @@ use crate::migration::{GUEST, Migration, Stage};
 use minicbor::{Decode, Encode};
 use std::collections::BTreeMap;
 
-/// Memory and processors: what a group takes, or what a node has. Zero means that nobody counts it.
+/// The memory and processors that a group uses or a node offers. Zero means not tracked.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Encode, Decode)]
 pub struct Size {
-    /// In MiB.
+    /// Memory, in MiB.
     #[n(0)]
     pub memory: u64,
-    /// Processors.
+    /// Number of processors.
     #[n(1)]
     pub processors: u64,
 }
 
 impl Size {
-    /// Both together.
+    /// Returns the saturating sum.
     #[must_use]
     pub const fn plus(self, other: Self) -> Self {
         Self {
@@ -29,7 +29,7 @@ impl Size {
         }
     }
 
-    /// What is left of this without the other.
+    /// Returns the saturating difference.
     #[must_use]
     pub const fn minus(self, other: Self) -> Self {
         Self {
@@ -46,7 +46,7 @@ impl Size {
     }
 }
 
-/// MiB as people read them.
+/// Formats a size given in MiB for display.
 #[must_use]
 pub fn memory_text(mib: u64) -> String {
     match (mib / 1024, mib % 1024 * 10 / 1024) {
@@ -56,7 +56,8 @@ pub fn memory_text(mib: u64) -> String {
     }
 }
 
-/// The migration of this assignment. A release ends it, and so does an assignment by a version that does not know these keys.
+/// Reads the migration of the current assignment. A release ends the migration, as does an
+/// assignment by a version that does not know these keys.
 pub(super) fn migration(
     read: &Reader<'_>,
     present: Option<&Assignment>,
@@ -80,7 +81,7 @@ pub(super) fn migration(
         }))
 }
 
-/// The migration from whose copy this assignment continues.
+/// Reads the position of the migration whose guest this assignment resumes.
 pub(super) fn continues(
     read: &Reader<'_>,
     present: Option<&Assignment>,
@@ -89,7 +90,7 @@ pub(super) fn continues(
     Ok(read.position("continues")?.filter(|_| is_present))
 }
 
-/// The memory that the guests among these resources have by their definitions.
+/// Returns the total memory in the definitions of the guests among `resources`, in MiB.
 pub(super) fn memory_of<'a>(resources: impl Iterator<Item = &'a Resource>) -> u64 {
     let guests = resources.filter(|one| one.kind == GUEST);
     let memory = guests.filter_map(|one| one.parameters.get("memory")?.parse::<u32>().ok());
@@ -97,7 +98,7 @@ pub(super) fn memory_of<'a>(resources: impl Iterator<Item = &'a Resource>) -> u6
 }
 
 impl Resource {
-    /// Its parameters, with those that the cluster adds for a guest.
+    /// Returns the resource's parameters, including those that the cluster adds for a guest.
     #[must_use]
     pub fn given(&self) -> BTreeMap<String, String> {
         let mut given = self.parameters.clone();
@@ -113,7 +114,7 @@ impl Resource {
 }
 
 impl Group {
-    /// The keys of an open migration.
+    /// The keys of a migration in progress.
     pub(crate) const MIGRATION: &[&str] = &[
         "migration",
         "migration_of",
@@ -122,12 +123,13 @@ impl Group {
         "migration_ms",
     ];
 
-    /// Its guests.
+    /// Returns the group's guests.
     pub fn guests(&self) -> impl Iterator<Item = &Resource> {
         self.resources.values().filter(|one| one.kind == GUEST)
     }
 
-    /// The node on which its guest already runs, until the cluster has taken it over.
+    /// Returns the node on which the group's guest already runs, until the cluster has adopted the
+    /// guest.
     pub(crate) fn is_handed_over_on(&self) -> Option<&str> {
         let guest = self
             .guests()
@@ -135,7 +137,8 @@ impl Group {
         guest.parameters.get(ORIGIN).map(String::as_str)
     }
 
-    /// Its guest, if that can move while it runs: the only one, and independent of the other resources.
+    /// Returns the group's guest if it can migrate live. It must be the only guest and independent
+    /// of the other resources.
     #[must_use]
     pub fn live_guest(&self) -> Option<&Resource> {
         let resources = self.resources.values();
@@ -147,7 +150,7 @@ impl Group {
         (is_live && guest.needs.is_empty() && !self.is_on_quorum_disk()).then_some(guest)
     }
 
-    /// The node on which a copy of its guest takes room, besides the node that is named for it.
+    /// Returns the node, other than the assigned one, on which a migrating guest uses capacity.
     #[must_use]
     pub fn copy_on(&self) -> Option<&str> {
         let migration = self.migration.as_ref()?;

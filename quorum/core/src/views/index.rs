@@ -1,46 +1,47 @@
-//! Who names whom: by it a change is held to the objects that it can concern, however many others there are.
+//! A reverse index of references between objects, so that a change is validated only against the
+//! objects it can affect, however large the database is.
 
 use super::exclusive::Exclusive;
 use super::{Group, Node, Size};
 use crate::SharedMap;
 use std::net::{IpAddr, SocketAddr};
 
-/// Something that groups name.
+/// The target of a group's reference.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Named {
-    /// A group that starts before them.
+    /// A group that starts before the referring group.
     After(String),
-    /// A group that they keep away from.
+    /// A group that the referring group avoids.
     Apart(String),
-    /// A group that they stay with.
+    /// A group with which the referring group is colocated.
     With(String),
-    /// A node that they prefer, or that may run them.
+    /// A preferred or allowed node.
     Node(String),
-    /// Something that one of their resources needs for itself.
+    /// An object that one of the referring group's resources uses exclusively.
     Exclusive(Exclusive),
 }
 
-/// Who has an address. Nodes come first.
+/// The holder of an IP address. Nodes sort first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Holder {
-    /// This node.
+    /// A node, by name.
     Node(String),
-    /// A resource, by its group's name and its own.
+    /// A resource, by group name and resource name.
     Resource(String, String),
 }
 
-/// What groups take on one node.
+/// The load that groups put on one node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Load {
     pub(crate) size: Size,
-    /// The open migrations of which it is the source or the target.
+    /// Number of ongoing migrations from or to the node.
     pub(crate) migrations: usize,
 }
 
-/// Who names what, and who has which address.
+/// An index of references between objects, and of address holders.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Index {
-    /// What is named, each time with a group that names it.
+    /// Pairs of a referenced object and a group that refers to it.
     naming: SharedMap<(Named, String), ()>,
     holders: SharedMap<(IpAddr, Holder), ()>,
     /// How many groups each node has.
@@ -49,7 +50,7 @@ pub(crate) struct Index {
 }
 
 impl Index {
-    /// The groups that name this.
+    /// Returns the groups that refer to `named`.
     pub(crate) fn naming(&self, named: &Named) -> impl Iterator<Item = &str> {
         let first = (named.clone(), String::new());
         let naming = self.naming.from_key(&first).map(|(entry, ())| entry);
@@ -57,12 +58,12 @@ impl Index {
         naming.map(|(_, group)| group.as_str())
     }
 
-    /// How many groups a node has.
+    /// Returns the number of groups assigned to `node`.
     pub(crate) fn count(&self, node: &str) -> usize {
         self.counts.get(node).copied().unwrap_or_default()
     }
 
-    /// What groups take on this node.
+    /// Returns the load that groups put on `node`.
     pub(crate) fn load(&self, node: &str) -> Load {
         self.loads.get(node).copied().unwrap_or_default()
     }
@@ -86,21 +87,21 @@ impl Index {
         }
     }
 
-    /// Who has this address. A group that is being deleted counts no more.
+    /// Returns the holders of `address`, excluding groups that are being deleted.
     pub(crate) fn holders(&self, address: IpAddr) -> impl Iterator<Item = &Holder> {
         let all = self.holders_from(address);
         let there = all.take_while(move |(one, _)| *one == address);
         there.map(|(_, holder)| holder)
     }
 
-    /// The addresses from this one on, each with everybody who has it.
+    /// Returns every address from `first` upwards, once for each holder.
     pub(crate) fn holders_from(&self, first: IpAddr) -> impl Iterator<Item = (IpAddr, &Holder)> {
         let first = (first, Holder::Node(String::new()));
         let all = self.holders.from_key(&first);
         all.map(|((address, holder), ())| (*address, holder))
     }
 
-    /// The database has this group now, or has it no more.
+    /// Adds a group to the index, or removes it.
     pub(super) fn group(&mut self, group: &Group, is_there: bool) {
         let after = group.after.iter().cloned().map(Named::After);
         let apart = group.apart.iter().cloned().map(Named::Apart);
@@ -112,7 +113,7 @@ impl Index {
         }
         self.weigh(group, is_there);
         if let Some(node) = group.node() {
-            // A node without groups has no entry, as if it had never had one.
+            // Remove the entry with the last group, so that the index does not depend on history.
             match self.count(node) {
                 1 if !is_there => drop(self.counts.remove(node)),
                 count if is_there => drop(self.counts.insert(node.to_owned(), count + 1)),
@@ -131,7 +132,7 @@ impl Index {
         }
     }
 
-    /// The same for a node.
+    /// Adds a node to the index, or removes it.
     pub(super) fn node(&mut self, node: &Node, is_there: bool) {
         for address in node.ips().filter(|_| !node.evicted) {
             let holder = Holder::Node(node.name.clone());
@@ -141,7 +142,7 @@ impl Index {
 }
 
 impl Node {
-    /// Where it is reached, without the ports.
+    /// Returns the node's IP addresses, without ports.
     pub(crate) fn ips(&self) -> impl Iterator<Item = IpAddr> {
         let addresses = self.addresses.iter().filter_map(|text| text.parse().ok());
         addresses.map(|address: SocketAddr| address.ip())

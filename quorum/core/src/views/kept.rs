@@ -1,4 +1,4 @@
-//! The typed views of a database, kept beside its values: a change has only those objects read again that it touches.
+//! A cache of a database's typed views. After a change, only the affected objects are read again.
 
 use super::Views;
 use super::objects::Object;
@@ -7,20 +7,21 @@ use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, OnceLock};
 
-/// When more objects have changed than this, all of them are read again. Whoever never asks keeps nothing then.
+/// Number of changed objects above which the whole cache is dropped, so that a database whose views
+/// are never requested retains nothing.
 const TOUCHED_MAX: usize = 4096;
 
-/// What somebody has read of a database, and what has changed since.
+/// The cached views of a database, and the objects that have changed since they were read.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Kept {
     read: OnceLock<Arc<Views>>,
-    /// As it was read before some objects changed.
+    /// The views from before the objects in `touched` changed.
     before: Option<Arc<Views>>,
     touched: BTreeSet<Object>,
 }
 
 impl Kept {
-    /// These effects are about to be applied.
+    /// Invalidates the objects that `effects` are about to change.
     pub(crate) fn touch(&mut self, effects: &[Effect]) {
         let mut effects = effects
             .iter()
@@ -52,7 +53,7 @@ impl Kept {
         }
     }
 
-    /// The views of this database, whose values these are.
+    /// Returns the views of `database`, which must be the database that owns this cache.
     pub(crate) fn views(&self, database: &Database) -> &Views {
         self.read.get_or_init(|| {
             Arc::new(match &self.before {
@@ -63,7 +64,7 @@ impl Kept {
     }
 }
 
-/// It follows from the values, which are compared.
+/// All caches compare equal, because they derive from the database's values, which are compared.
 impl PartialEq for Kept {
     fn eq(&self, _: &Self) -> bool {
         true

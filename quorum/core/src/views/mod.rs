@@ -1,14 +1,15 @@
-//! Typed views of the cluster's database: what its keys mean.
+//! Typed views of the cluster's database, which give its keys their meaning.
 //!
 //! ```text
 //!   nodes/b/paused = yes ──► Node { name: "b", paused: true, … }
 //! ```
 //!
 //! Invariants:
-//! * each key has one [`Field`], which says what may stand there and who may set it; readers and writers both go by it;
-//! * what an operator *wants* stands beside what *is*: `groups/web/wanted` and `groups/web/node`;
-//! * a value that means nothing is told by its key, and takes nothing else with it: the other objects are read all the same;
-//! * a database keeps its views, and a change has only those objects read again that it touches.
+//! * Each key has one [`Field`], which defines its valid values and who may set it. Readers and
+//!   writers both follow that definition.
+//! * *Desired* state is stored next to *actual* state: `groups/web/wanted` and `groups/web/node`.
+//! * An invalid value is reported with its key, and does not prevent other objects from being read.
+//! * A database caches its views. After a change, only the affected objects are read again.
 
 mod alert;
 mod cluster;
@@ -55,22 +56,23 @@ use crate::ids::NodeNumber;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// The longest name of a node, group, resource, network or type: what a host name and a systemd unit can carry.
+/// Maximum length in bytes of a node, group, resource, network or type name. Such a name fits in a
+/// host name and in a systemd unit name.
 pub const NAME_BYTES_MAX: usize = 63;
-/// The most nodes of a cluster.
+/// Maximum number of nodes in a cluster.
 pub const NODES_MAX: usize = 64;
-/// The most groups.
+/// Maximum number of groups.
 pub const GROUPS_MAX: usize = 1024;
-/// The most resources of one group, and the most parameters of one resource.
+/// Maximum number of resources per group, and of parameters per resource.
 pub const RESOURCES_MAX: usize = 64;
-/// The most networks.
+/// Maximum number of networks.
 pub const NETWORKS_MAX: usize = 16;
 
-/// Everything that a database says of its cluster. A clone of it is made at once.
+/// Typed views of all cluster objects in a database. Cloning is cheap.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Views {
-    /// The cluster itself.
+    /// Cluster-wide settings and state.
     pub cluster: Cluster,
     /// The nodes, by name.
     pub nodes: SharedMap<String, Node>,
@@ -78,29 +80,29 @@ pub struct Views {
     pub groups: SharedMap<String, Group>,
     /// The networks, by name.
     pub networks: SharedMap<String, Network>,
-    /// The types of resources that somebody has added, by name.
+    /// The user-defined resource types, by name.
     pub types: SharedMap<String, ResourceType>,
-    /// What could not be read. An object with such a value is missing above.
+    /// The invalid values. An object with such a value is omitted from the other fields.
     pub broken: Vec<Broken>,
-    /// Who names whom.
+    /// The reverse index of references between objects.
     pub(crate) index: Index,
 }
 
 impl Views {
-    /// Those of this database.
+    /// Returns the views of `database`.
     #[must_use]
     pub fn of(database: &Database) -> Self {
         database.views().clone()
     }
 
-    /// Is there a node with this number that was not evicted?
+    /// Returns whether a node with this number exists and has not been evicted.
     #[must_use]
     pub fn has_node(&self, number: NodeNumber) -> bool {
         let mut nodes = self.nodes.values();
         nodes.any(|node| node.number == number && !node.evicted)
     }
 
-    /// Reads all of it.
+    /// Reads all objects, bypassing the cache.
     pub(crate) fn read(database: &Database) -> Self {
         let named = |above, object: fn(String) -> Object| {
             let names = database.names_below(above);
@@ -115,7 +117,7 @@ impl Views {
         Self::default().after(&objects, database)
     }
 
-    /// What they are when these objects have changed in the database since.
+    /// Returns a copy of these views with the `changed` objects reloaded from `database`.
     pub(crate) fn after(&self, changed: &BTreeSet<Object>, database: &Database) -> Self {
         let mut views = self.clone();
         for object in changed {
@@ -171,8 +173,8 @@ impl Views {
         }
     }
 
-    /// What is said of the machine with this number and this key. A number is given again when its node is gone, so another
-    /// machine may have it by now.
+    /// Looks up a node by number and key fingerprint. The number of a removed node is reused, so it
+    /// may now belong to another machine.
     #[must_use]
     pub fn own(&self, number: NodeNumber, fingerprint: &str) -> Option<&Node> {
         let own = self.nodes.values().find(|node| node.number == number)?;
@@ -182,14 +184,15 @@ impl Views {
             .then_some(own)
     }
 
-    /// The network that this address is in.
+    /// Returns the network that contains `address`.
     #[must_use]
     pub fn network_of(&self, address: IpAddr) -> Option<&Network> {
         let mut networks = self.networks.values();
         networks.find(|network| network.prefix.has(address))
     }
 
-    /// Do the nodes talk by this address? An address in no network that people have named is as good as any.
+    /// Returns whether `address` may carry cluster traffic. An address outside all configured
+    /// networks always may.
     #[must_use]
     pub fn serves_cluster(&self, address: IpAddr) -> bool {
         let network = self.network_of(address);
@@ -197,10 +200,10 @@ impl Views {
     }
 }
 
-/// One reader's answer: none when there is no such object.
+/// The result of reading an object: `None` if it does not exist.
 type Read<T> = Result<Option<T>, Broken>;
 
-/// The object, if it can be read.
+/// Returns the object, or records the error in `broken`.
 fn known<T>(read: Read<T>, broken: &mut Vec<Broken>) -> Option<T> {
     read.unwrap_or_else(|why| {
         broken.push(why);
@@ -208,7 +211,8 @@ fn known<T>(read: Read<T>, broken: &mut Vec<Broken>) -> Option<T> {
     })
 }
 
-/// The database has this object now, or has it no more. `note` hears which one is gone, and which one is there.
+/// Inserts, replaces or removes an object. Calls `note` with `false` for the old object and with
+/// `true` for the new one.
 fn put<T>(
     all: &mut SharedMap<String, T>,
     name: &str,
@@ -226,10 +230,10 @@ fn put<T>(
     }
 }
 
-/// Is this the name that an object may have? Such a name is safe in a key, a table, a path and a unit's name.
+/// Validates an object name. A valid name is safe in a key, a table, a path and a unit name.
 ///
 /// # Errors
-/// What is wrong with it, in words that go behind "the name".
+/// Returns the reason, phrased to follow "the name".
 pub fn check_name(name: &str) -> Result<(), String> {
     if name.is_empty() {
         return Err("is empty".into());
@@ -249,10 +253,10 @@ pub fn check_name(name: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// The key of these names.
+/// Builds a key from its components.
 ///
 /// # Panics
-/// When a name was not held to [`check_name`] before.
+/// May panic if a name has not passed [`check_name`].
 pub(crate) fn key(names: &[&str]) -> Key {
     Key::of(names).expect("checked names make a key")
 }

@@ -1,4 +1,4 @@
-//! Networks: what each is for, and which addresses are in it.
+//! Networks, with their purposes and address ranges.
 
 use super::Read;
 use super::fields::NETWORK;
@@ -15,28 +15,28 @@ pub enum Purpose {
     Clients,
     /// Messages between nodes only.
     Cluster,
-    /// Both of them.
+    /// Both group addresses and messages between nodes.
     #[default]
     Both,
-    /// Neither.
+    /// Not used by groups or nodes.
     Nothing,
 }
 
 impl Purpose {
-    /// May groups have addresses there?
+    /// Returns whether groups may have addresses on the network.
     #[must_use]
     pub const fn serves_clients(self) -> bool {
         matches!(self, Self::Clients | Self::Both)
     }
 
-    /// Do the nodes talk there?
+    /// Returns whether the network carries messages between nodes.
     #[must_use]
     pub const fn serves_cluster(self) -> bool {
         matches!(self, Self::Cluster | Self::Both)
     }
 }
 
-/// As people type it.
+/// Formats the purpose as a user would type it.
 impl fmt::Display for Purpose {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -48,7 +48,7 @@ impl fmt::Display for Purpose {
     }
 }
 
-/// The addresses of a network, by the first of them: `10.0.0.0/24`.
+/// An address range in CIDR notation, such as `10.0.0.0/24`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Prefix {
     first: IpAddr,
@@ -56,7 +56,7 @@ pub struct Prefix {
 }
 
 impl Prefix {
-    /// The network that this address is in, when its prefix has so many bits.
+    /// Returns the prefix of `length` bits that contains `address`.
     #[must_use]
     pub fn of(address: IpAddr, length: u8) -> Self {
         let bits = u32::from(length);
@@ -73,13 +73,13 @@ impl Prefix {
         Self { first, length }
     }
 
-    /// Its first address, by which routes name it.
+    /// Returns the network address, as used in routes.
     #[must_use]
     pub const fn first(self) -> IpAddr {
         self.first
     }
 
-    /// Is this address in it?
+    /// Returns whether the prefix contains `address`.
     #[must_use]
     pub fn has(self, address: IpAddr) -> bool {
         address.is_ipv4() == self.first.is_ipv4() && Self::of(address, self.length) == self
@@ -114,23 +114,23 @@ impl FromStr for Prefix {
     }
 }
 
-/// One network.
+/// A configured network.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub struct Network {
-    /// Its name.
+    /// The network's name.
     pub name: String,
-    /// What it is for.
+    /// The traffic that the network carries.
     pub purpose: Purpose,
-    /// Its addresses.
+    /// The network's address range.
     pub prefix: Prefix,
 }
 
 impl Network {
-    /// Reads one.
+    /// Reads the network `name` from the database.
     ///
     /// # Errors
-    /// [`Broken`](super::Broken).
+    /// Returns [`Broken`](super::Broken) if a value is invalid.
     pub fn of(database: &Database, name: &str) -> Read<Self> {
         let above = format!("networks/{name}");
         let Some(read) = Reader::of(database, &above, NETWORK)? else {

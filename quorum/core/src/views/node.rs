@@ -1,4 +1,4 @@
-//! One node, as the database has it.
+//! The database's view of a node.
 
 use super::fields::NODE;
 use super::read::Reader;
@@ -7,41 +7,44 @@ use crate::database::Database;
 use crate::ids::{Life, NodeNumber, Position};
 use crate::level::plain_fingerprint;
 
-/// One node.
+/// A cluster node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub struct Node {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its number.
+    /// The node's number.
     pub number: NodeNumber,
-    /// The fingerprint of its certificate; none once it is evicted.
+    /// The fingerprint of the node's certificate, or `None` after eviction.
     pub fingerprint: Option<String>,
-    /// Where it is reached, such as `10.0.0.1:3343`.
+    /// The node's socket addresses, such as `10.0.0.1:3343`.
     pub addresses: Vec<String>,
-    /// It takes no groups.
+    /// Whether the node is paused and accepts no groups.
     pub paused: bool,
-    /// It is paused, and keeps the groups that it has.
+    /// Whether the paused node keeps its current groups.
     pub keeps: bool,
-    /// It is about to leave, or has left.
+    /// Whether the node is about to leave or has left.
     pub leaving: bool,
-    /// It is no member any more, and stays here only until its last lease is surely over.
+    /// Whether the node was evicted. Its record remains only until its last lease has certainly
+    /// expired.
     pub evicted: bool,
-    /// It is new since then: until all others are known to have heard of it, it leaves the quorum disk alone.
+    /// The position at which a new node was admitted. The node does not contend for the quorum disk
+    /// until all other nodes are known to have learned of it.
     pub admitted: Option<Position>,
-    /// The start of its service that was last admitted; none after it has left or was lost.
+    /// The last admitted incarnation of the node's service, or `None` after the node left or was
+    /// lost.
     pub life: Option<Life>,
-    /// When it was lost, in milliseconds since 1970: the last times only.
+    /// The most recent times at which the node was lost, in milliseconds since 1970.
     pub losses: Vec<u64>,
-    /// What groups may take there, as far as an operator has set it.
+    /// The capacity available to groups, if an operator has set it.
     pub size: Size,
 }
 
 impl Node {
-    /// Reads one.
+    /// Reads the node `name` from the database.
     ///
     /// # Errors
-    /// [`Broken`](super::Broken).
+    /// Returns [`Broken`](super::Broken) if a value is invalid.
     pub fn of(database: &Database, name: &str) -> Read<Self> {
         let above = format!("nodes/{name}");
         let Some(read) = Reader::of(database, &above, NODE)? else {

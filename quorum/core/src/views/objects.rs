@@ -1,11 +1,11 @@
-//! Which object a key is about.
+//! Maps keys to the objects that they belong to.
 
 use crate::database::Key;
 
 /// An object of the database.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum Object {
-    /// What is there once.
+    /// The cluster-wide settings.
     Cluster,
     /// A node, by its name.
     Node(String),
@@ -13,14 +13,15 @@ pub(crate) enum Object {
     Group(String),
     /// A network.
     Network(String),
-    /// A type of resources that somebody has added.
+    /// A user-defined resource type.
     Type(String),
-    /// What no view is about, such as a program that is told of events.
+    /// An object without a view, such as an alert.
     Other,
 }
 
 impl Object {
-    /// The object of this key; none when it stands above several.
+    /// Returns the object that `key` belongs to, or `None` if the key is a parent of several
+    /// objects.
     pub(crate) fn of(key: &Key) -> Option<Self> {
         let mut names = key.names();
         let (objects, name) = (names.next()?, names.next());
@@ -35,7 +36,7 @@ impl Object {
         name.map(|name| known(name.to_owned()))
     }
 
-    /// The key that all of its values are below; none for what no view is about.
+    /// Returns the parent key of all the object's values, or `None` if the object has no view.
     pub(crate) fn above(&self) -> Option<String> {
         let (objects, name) = match self {
             Self::Cluster => return Some("cluster".to_owned()),

@@ -1,4 +1,4 @@
-//! Reads the keys of one object, each by its field.
+//! Reads the values of one object and validates each against its field.
 
 use super::check_name;
 use super::fields::Field;
@@ -7,13 +7,13 @@ use crate::ids::Position;
 use std::cell::Cell;
 use std::str::FromStr;
 
-/// A value that means nothing where it stands.
+/// A value that is invalid for its key.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 #[error("{key} {why}")]
 pub struct Broken {
-    /// Where it stands.
+    /// The key of the invalid value.
     pub key: String,
-    /// What is wrong, in words that go behind the key.
+    /// The reason, phrased to follow the key.
     pub why: String,
 }
 
@@ -21,14 +21,15 @@ thread_local! {
     static OBJECTS_READ: Cell<u64> = const { Cell::new(0) };
 }
 
-/// How many objects this thread has read out of databases by now. A test counts by it what a question costs.
+/// Returns how many objects this thread has read from databases. Tests use the count to measure the
+/// cost of a query.
 #[doc(hidden)]
 #[must_use]
 pub fn objects_read() -> u64 {
     OBJECTS_READ.get()
 }
 
-/// The values right below one object, looked up once.
+/// The direct child values of one object, looked up once.
 pub(super) struct Reader<'a> {
     above: &'a str,
     fields: &'static [Field],
@@ -50,7 +51,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The values of the object at this key, whose last name is its own; none when there is no such object.
+    /// Returns a reader for the object at the given key, whose last component is the object's name,
+    /// or `None` if there is no such object.
     pub(super) fn of(
         database: &'a Database,
         above: &'a str,
@@ -68,7 +70,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The value at this key, held to its field; none when nothing stands there.
+    /// Returns the validated value of the field `name`, or `None` if it is unset.
     fn value(&self, name: &str) -> Result<Option<&'a Value>, Broken> {
         let field = self.fields.iter().find(|field| field.name == name);
         let field = field.expect("a view reads only keys that have a field");
@@ -90,7 +92,7 @@ impl<'a> Reader<'a> {
         Ok(self.value(name)?.and_then(Value::flag).unwrap_or(false))
     }
 
-    /// A flag that is up unless somebody has taken it down.
+    /// Reads a flag that defaults to true.
     pub(super) fn flag_or_yes(&self, name: &str) -> Result<bool, Broken> {
         Ok(self.value(name)?.and_then(Value::flag).unwrap_or(true))
     }
@@ -100,7 +102,7 @@ impl<'a> Reader<'a> {
         Ok(list.map(<[String]>::to_vec).unwrap_or_default())
     }
 
-    /// A number that its field bounds from below by 0 or more.
+    /// Reads a number whose field allows no negative values.
     pub(super) fn number(&self, name: &str, default: u32) -> Result<u32, Broken> {
         let number = self.value(name)?.and_then(Value::number);
         Ok(number
@@ -108,13 +110,13 @@ impl<'a> Reader<'a> {
             .unwrap_or(default))
     }
 
-    /// A moment, in milliseconds since 1970.
+    /// Reads a timestamp, in milliseconds since 1970.
     pub(super) fn moment(&self, name: &str) -> Result<Option<u64>, Broken> {
         let number = self.value(name)?.and_then(Value::number);
         Ok(number.and_then(|n| u64::try_from(n).ok()))
     }
 
-    /// The text, read as something else; its field has shown that it can be.
+    /// Parses a string value. Validation against its field has already shown that it parses.
     pub(super) fn parsed<T: FromStr>(&self, name: &str) -> Result<Option<T>, Broken> {
         let text = self.value(name)?.and_then(Value::text);
         Ok(text.and_then(|text| text.parse().ok()))
@@ -129,7 +131,7 @@ impl<'a> Reader<'a> {
         self.parsed(name)
     }
 
-    /// What is wrong with the object itself.
+    /// Creates an error for the object's field `name`.
     pub(super) fn broken(&self, name: &str, why: impl Into<String>) -> Broken {
         Broken {
             key: format!("{}/{name}", self.above),

@@ -1,4 +1,4 @@
-//! One resource of a group, as the database has it.
+//! The database's view of a resource.
 
 use super::fields::{RESOURCE, TEXT_BYTES_MAX};
 use super::read::{Broken, Reader};
@@ -9,66 +9,66 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// What happens when a resource has failed as often as it may.
+/// What happens when a resource exceeds its restart limit.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub enum OnFailure {
-    /// Its group moves.
+    /// The group moves to another node.
     #[default]
     Move,
-    /// It stays failed, and its group stays where it is.
+    /// The resource stays failed, and its group does not move.
     Stay,
-    /// As `Stay`, and it is never restarted.
+    /// Like `Stay`, but the resource is never restarted.
     Never,
 }
 
-/// One resource.
+/// A resource of a group.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub struct Resource {
-    /// Its name in the group.
+    /// The resource's name within its group.
     pub name: String,
-    /// Its type, such as `address` or `ocf:heartbeat:IPaddr2`.
+    /// The resource type, such as `address` or `ocf:heartbeat:IPaddr2`.
     pub kind: String,
-    /// The resources of the same group that must be online before it.
+    /// The resources of the same group that must be online first.
     pub needs: Vec<String>,
-    /// It has a monitor process of its own.
+    /// Whether the resource has a dedicated monitor process.
     pub own_monitor: bool,
-    /// It runs when its group does; false when somebody has stopped it alone.
+    /// Whether the resource runs with its group. False if an operator stopped it individually.
     pub wanted: bool,
-    /// What happens when it keeps failing.
+    /// The policy for repeated failures.
     pub on_failure: OnFailure,
-    /// So often it is restarted on the spot…
+    /// Maximum number of local restarts within `restarts_within`.
     pub restarts_max: u32,
-    /// …within this time.
+    /// The window over which restarts are counted.
     pub restarts_within: Duration,
-    /// The time between two quick looks at it.
+    /// Interval between quick health checks.
     pub looks_alive_interval: Duration,
-    /// The time between two thorough checks.
+    /// Interval between thorough health checks.
     pub is_alive_interval: Duration,
-    /// It may take so long to start without a sign of progress.
+    /// How long a start may take without a sign of progress.
     pub start_max: Duration,
-    /// It may take so long to stop; then it is forced.
+    /// How long a stop may take before it is forced.
     pub stop_max: Duration,
-    /// Somebody has cleared its failures here: earlier ones do not count.
+    /// The position at which an operator cleared the failures. Earlier failures do not count.
     pub cleared: Option<Position>,
-    /// Local files and folders that travel with it.
+    /// Local files and directories that move with the resource.
     pub follows: Vec<String>,
-    /// What its type wants to know.
+    /// The type-specific parameters.
     pub parameters: BTreeMap<String, String>,
-    /// Of a guest: it was created at protocol level 3 or later.
+    /// For a guest: whether it was created at protocol level 3 or later.
     pub(crate) strict: bool,
-    /// Of a guest: the digest of parameters that were set without a restart, and the boot digest
-    /// that continues to count for them.
+    /// For a guest: the digest of parameters that were set without a restart, and the boot digest
+    /// that remains valid for them.
     pub(crate) boot: Option<String>,
-    /// Of a guest: what its node has last recorded about the running guest.
+    /// For a guest: the running state that its node last recorded.
     pub running: Option<String>,
 }
 
 impl Resource {
-    /// Reads one.
+    /// Reads the resource `name` of `group` from the database.
     ///
     /// # Errors
-    /// [`Broken`].
+    /// Returns [`Broken`] if a value is invalid.
     pub fn of(database: &Database, group: &str, name: &str) -> Read<Self> {
         let above = format!("groups/{group}/resources/{name}");
         let Some(read) = Reader::of(database, &above, RESOURCE)? else {
@@ -108,14 +108,15 @@ impl Resource {
         }))
     }
 
-    /// Is it on the quorum disk itself? Then it runs where that disk's owner is.
+    /// Returns whether the resource is stored on the quorum disk, in which case it runs on the
+    /// disk's owner.
     #[must_use]
     pub fn is_on_quorum_disk(&self) -> bool {
         let disk = self.parameters.get("disk").map(String::as_str);
         disk == Some(Self::QUORUM_DISK)
     }
 
-    /// The address by which clients reach it, if it is one.
+    /// Returns the client-facing IP address, if this is an address resource.
     #[must_use]
     pub fn address(&self) -> Option<IpAddr> {
         let name = match self.kind.as_str() {
@@ -127,7 +128,7 @@ impl Resource {
         typed.split('/').next()?.parse().ok()
     }
 
-    /// What the parameter `disk` says for the room behind the log on the quorum disk.
+    /// The value of the `disk` parameter that selects the space after the log on the quorum disk.
     pub const QUORUM_DISK: &str = "quorum";
 }
 

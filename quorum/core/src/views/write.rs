@@ -1,4 +1,4 @@
-//! Collects the effects of one change, without those that change nothing.
+//! Collects the effects of one change, omitting no-ops.
 
 use super::form_of;
 use crate::database::{Database, Effect, Key, Value};
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 pub(crate) struct Edit<'a> {
     database: &'a Database,
     effects: Vec<Effect>,
-    /// What stands at the keys that were set, and none at those that were deleted again.
+    /// The values set so far, excluding those that were deleted afterwards.
     set: BTreeMap<Key, Value>,
     deleted: Vec<Key>,
 }
@@ -23,7 +23,7 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// This value stands at this key.
+    /// Sets `key` to `value`, unless it already has that value.
     pub(crate) fn set(&mut self, key: Key, value: impl Into<Value>) {
         let value = value.into();
         debug_assert_eq!(
@@ -37,7 +37,7 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Nothing stands at this key or below it.
+    /// Deletes `key` and all keys below it.
     pub(crate) fn delete(&mut self, key: Key) {
         let covers = |other: &Key| *other == key || other.below(key.as_str()).is_some();
         let in_database = self.database.get(key.as_str()).is_some()
@@ -54,7 +54,7 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// What stands at this key after the effects so far.
+    /// Returns the value of `key` after the effects collected so far.
     fn now(&self, key: &Key) -> Option<&Value> {
         let gone = || {
             self.deleted
@@ -73,7 +73,7 @@ impl<'a> Edit<'a> {
     }
 }
 
-/// A text from elsewhere as one that may stand at a key: one line, and no longer than that.
+/// Sanitizes external text into a single line of bounded length that can be stored as a value.
 pub(crate) fn one_line(text: &str) -> String {
     let clean = text.chars().map(|c| if c.is_control() { ' ' } else { c });
     let mut line = String::new();
@@ -86,5 +86,5 @@ pub(crate) fn one_line(text: &str) -> String {
     line.trim().to_owned()
 }
 
-/// The longest reason that is kept beside a group.
+/// Maximum length of a reason stored with a group, in bytes.
 const LINE_BYTES_MAX: usize = 1024;

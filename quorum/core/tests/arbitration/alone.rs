@@ -1,19 +1,25 @@
-//! One machine, its answers given by hand.
+//! Runs a single state machine, with the disk's responses supplied by the script.
 //!
 //! ```text
-//! machine [node=N] [paths=N] [profile=P] [spc2] [wait] [no-preempt] [no-abort] [accept-no-aptpl]
-//!         [evict-foreign] [others-are-down] [log] [no-serials | in-line]     a machine, begun
-//! caps [no-aptpl] [aptpl-inactive] [no-abort] [no-reset] [no-cts] [host-registration] [types="we ..."]
+//! machine [node=N] [paths=N] [profile=P] [spc2] [wait] [no-preempt] [no-abort]
+//!         [accept-no-aptpl] [evict-foreign] [others-are-down] [log] [no-serials | in-line]
+//!                starts a machine
+//! caps [no-aptpl] [aptpl-inactive] [no-abort] [no-reset] [no-cts] [host-registration]
+//!      [types="we ..."]
 //! state [keys="K[@PORT] ..."] [holder=K] [type=T] [generation=N] [ua="A ..."]
-//!       a key may be with the initiator port that has it; the generation is that of the disk taken unseen
+//!                PORT is the key's initiator port; the default generation is that of
+//!                the disk used by `own` or `challenge`
 //! good | conflict | timeout | transport | no-path | busy |
-//!   malformed | unsupported | ua A | refused KEY/ASC/ASCQ          answers to the oldest command, or to path=N's
+//!   malformed | unsupported | ua A | refused KEY/ASC/ASCQ
+//!                responds to the oldest command, or to the oldest on path=N
 //! mark K|none    epoch ours|other    park    release    path N up|down    serials N    feed
-//! handed-over    stalled    was-reset (the kernel says so)    may-take (who is in line contends from now on)
-//! pass D         time passes, in one step; whoever is served feeds it, but after: hungry
-//! tick           the machine's next deadline comes
-//! own            the machine takes an idle disk, unseen, and is Owner
-//! challenge K    the machine challenges the disk that K holds, unseen, until it waits
+//! handed-over    stalled
+//! was-reset      the kernel reports a reset
+//! may-take       a machine that is waiting in line starts to contend
+//! pass D         advances time in one step, and feeds the machine unless `hungry` was given
+//! tick           advances to the machine's next deadline
+//! own            takes an idle disk and becomes Owner, without printing the steps
+//! challenge K    challenges the holder K up to the wait, without printing the steps
 //! ```
 
 use goldenscript::{Argument, Command};
@@ -39,9 +45,9 @@ pub(crate) struct Alone {
     out: BTreeMap<CommandId, PathId>,
     question: CommandId,
     hungry: bool,
-    /// Of the disk that was taken or challenged unseen.
+    /// The generation of the disk used by `own` or `challenge`.
     generation: u32,
-    /// The verbs that are out, for `own` and `challenge`.
+    /// The verbs of outstanding commands, for `own` and `challenge`.
     verbs: BTreeMap<CommandId, Verb>,
 }
 
@@ -94,8 +100,8 @@ impl Alone {
         text
     }
 
-    /// A normalised machine is the same machine: it is normal already, and has its next deadline as far
-    /// ahead.
+    /// Asserts that normalization is idempotent and preserves the status and the time to the next
+    /// deadline.
     fn stays_itself_when_normalized(&self) {
         let (normal, _) = self.machine.normalized();
         assert_eq!(
@@ -192,7 +198,7 @@ impl Alone {
         Ok(self.handle(input))
     }
 
-    /// Takes a disk of its own, unseen.
+    /// Takes a fresh disk, without printing the steps.
     fn own(&mut self) -> Result<String, String> {
         let mut disk = Disk::standard();
         for _ in 0..100 {
@@ -206,7 +212,7 @@ impl Alone {
         Err("it does not become owner".into())
     }
 
-    /// Challenges a disk that a stranger holds, unseen.
+    /// Challenges a disk held by another nexus, without printing the steps.
     fn challenge(&mut self, holder: Key) -> Result<String, String> {
         let stranger = Nexus(99);
         let mut disk = Disk::standard();
@@ -230,7 +236,7 @@ impl Alone {
         Ok(format!("waiting at {}", ms(self.now.elapsed_since_zero())))
     }
 
-    /// Answers everything that is out, until nothing is.
+    /// Executes commands on `disk` until none is outstanding.
     fn serve(&mut self, disk: &mut Disk) {
         while let Some((id, path)) = self.out.pop_first() {
             let exchange = disk.perform(Nexus(u32::from(path.0)), &self.verbs[&id]);
@@ -274,7 +280,7 @@ impl Alone {
         self.out.remove(&id);
         Ok(self.handle(Input::Answer {
             id,
-            // The machine takes the time at which it asked, when the driver's word is earlier.
+            // The machine uses its own request time if the driver reports an earlier one.
             sent_at: Instant::ZERO,
             exchange,
         }))

@@ -1,8 +1,8 @@
-//! Every guard, switched off: which script notices.
+//! Checks that a script detects each disabled guard.
 //!
-//! A guard whose removal changes no script is either not tested or not needed. The table names, for each
-//! guard, the script that is about it; with that guard alone off, the script must come out differently, or
-//! fail on a checker.
+//! A guard whose removal changes no script is either untested or unnecessary. The table maps each
+//! guard to its script. With only that guard disabled, the script must produce different output or
+//! fail a checker.
 
 use super::script::Script;
 use quorum_core::arbitration::{Guard, Guards};
@@ -230,7 +230,7 @@ fn text(script: &str) -> String {
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// What comes out of the script with these guards: its text, or why it failed.
+/// Runs the script with `guards` and returns its output or error.
 fn outcome(guards: Guards, text: &str) -> Result<String, String> {
     goldenscript::generate(&mut Script::with(guards), text).map_err(|error| error.to_string())
 }
@@ -266,7 +266,7 @@ fn every_guard_is_consulted() {
     );
     for guard in Guard::ALL {
         let uses = source.matches(&format!("Guard::{})", guard.name())).count();
-        // Both machines have a barrier; all else is one place.
+        // Both machines have a barrier. Every other guard is used once.
         let places = if *guard == Guard::BarrierBeforeHeld {
             2
         } else {

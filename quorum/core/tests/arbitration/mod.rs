@@ -1,5 +1,5 @@
-//! Arbitration: a script for every behaviour, and the guards, each switched off. Several machines and their disk
-//! live in a world of `quorum-sim`, with its checkers.
+//! Arbitration tests: one script per behaviour, and a run with each guard disabled. Scripts with
+//! several machines and a disk use a `quorum-sim` world and its checkers.
 
 mod alone;
 mod guards;

@@ -1,7 +1,8 @@
-//! The scripts under `testscripts/arbitration`: each is one behaviour, by its name.
+//! Runs the scripts in `testscripts/arbitration`. Each is named after the behaviour it tests.
 //!
-//! A script begins with `machine …` (one machine, its answers given by hand: see [`super::alone`]) or with
-//! `world …` (several machines and a disk on a virtual clock: see [`quorum_sim::script`]).
+//! A script begins with `machine …` (one machine with scripted responses: see
+//! [`super::single_machine`]) or with `world …` (several machines and a disk on a virtual clock:
+//! see [`quorum_sim::script`]).
 
 use super::alone::Alone;
 use goldenscript::{Command, Context};

@@ -1,4 +1,5 @@
-//! What the leases are for: a right is never held by two, and no owner counts as over what still goes on.
+//! Lease invariants: two nodes never hold the same right, and no owner treats a valid lease as
+//! expired.
 
 use super::world::World;
 use quorum_core::ids::NodeNumber;
@@ -50,7 +51,7 @@ fn no_answer_is_older_than_everywhere(world: &World) -> Option<String> {
     })
 }
 
-/// Of the node that has the disk: the books of others are of no consequence.
+/// Checks only the disk holder's lease records, because those of other nodes have no effect.
 fn what_is_over_is_over(world: &World) -> Option<String> {
     let owner = world.disk.holder?;
     let book = world.hosts[&owner]

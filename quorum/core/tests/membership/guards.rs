@@ -1,6 +1,6 @@
-//! Every guard, switched off: which script notices.
+//! Checks that a script detects each disabled guard.
 //!
-//! With that guard alone off, the script that is about it comes out differently, or a check objects.
+//! With only that guard disabled, its script must produce different output or fail a check.
 
 use super::script::Script;
 use quorum_core::membership::{Guard, Guards};
@@ -170,7 +170,7 @@ const WITNESSES: &[(Guard, &str)] = &[
     ),
 ];
 
-/// What comes out of the script with these guards: its text, or why it failed.
+/// Runs the script with `guards` and returns its output or error.
 fn outcome(guards: Guards, text: &str) -> Result<String, String> {
     goldenscript::generate(&mut Script::with(guards), text).map_err(|error| error.to_string())
 }

@@ -1,4 +1,4 @@
-//! Membership: a script for every behaviour, random worlds, and the guards, each switched off.
+//! Membership tests: one script per behaviour, random worlds, and a run with each guard disabled.
 
 mod checks;
 mod guards;

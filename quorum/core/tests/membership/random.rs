@@ -1,6 +1,7 @@
-//! Random worlds: two to five nodes, wrong clocks, lost messages, stalls, restarts with old copies, silent disks.
+//! Random worlds of two to five nodes, with clock drift, lost messages, stalls, restarts with stale
+//! replicas, and unresponsive disks.
 //!
-//! `SEEDS=1000 cargo test --workspace --test machines membership::random` runs more of them.
+//! `SEEDS=1000 cargo test --workspace --test machines membership::random` runs more seeds.
 
 use super::world::{Arbiter, What, World};
 use quorum_core::arbitration::Mode;
@@ -10,7 +11,8 @@ use quorum_sim::clock::Clock;
 use quorum_sim::rng::Rng;
 use std::time::Duration;
 
-/// Clocks of a world are wrong by this much at most. That is much more than real ones are, so that a millisecond shows it.
+/// Maximum clock drift. It far exceeds that of real clocks, so that it is visible at millisecond
+/// resolution.
 const DRIFT_PPM: u32 = 20_000;
 
 fn pick(rng: &mut Rng, of: &[u8]) -> Option<u8> {
@@ -18,7 +20,7 @@ fn pick(rng: &mut Rng, of: &[u8]) -> Option<u8> {
     of.get(index).copied()
 }
 
-/// One world from one seed, for so long.
+/// Runs the world generated from `seed` for `span`.
 pub(crate) fn world(seed: u64, guards: Guards, span: Duration) -> World {
     let mut rng = Rng(seed);
     let mut times = ClusterTimes::of(Profile::Default, Mode::Persistent);
@@ -47,7 +49,7 @@ pub(crate) fn world(seed: u64, guards: Guards, span: Duration) -> World {
     world
 }
 
-/// Something happens.
+/// Injects one random fault or operation.
 fn adversity(rng: &mut Rng, world: &mut World) {
     let all: Vec<u8> = world.hosts.keys().copied().collect();
     let all_nodes = all.clone().into_iter();
@@ -65,7 +67,7 @@ fn adversity(rng: &mut Rng, world: &mut World) {
             world.kill(one);
         }
         2..=5 if !up => {
-            // Its file may be older than what it once reported.
+            // The replica on disk may be older than the position that the node last reported.
             let copy = world.hosts[&one].copy;
             let behind = usize::try_from(rng.below(3)).unwrap_or(0);
             world.count("restart");
@@ -152,8 +154,8 @@ fn no_right_is_held_by_two_in_random_worlds() {
     }
 }
 
-/// Without these guards a right is held by two sooner or later, in some random world. Others need a rarer occasion: each has
-/// its script.
+/// The guards without which some random world eventually gives one right to two nodes. The others
+/// need rarer conditions and are covered by their scripts.
 const NEEDED: &[Guard] = &[
     Guard::TimeBeginsAtSending,
     Guard::AgeIsTakenOff,

@@ -1,28 +1,31 @@
-//! The scripts under `testscripts/membership`: each is one behaviour, by its name.
+//! Runs the scripts in `testscripts/membership`. Each is named after the behaviour it tests.
 //!
 //! ```text
-//! cluster N [profile=NAME] [mode=spc2] [drift=PPM] [off=N,...] [line=yes]   N nodes, started at once but for those that are off;
-//!                        their arbiters can stand in line
-//! clock N PPM            its clock runs so much too fast; before it starts
-//! start N [behind=K]     K records of the log are missing in its copy
-//! end N   kill N         its service is gone; its host is gone
-//! stall N D              its service stands still; what runs on it does not
-//! cut A B   cut-one-way A B   mend      links
-//! slow A B D             messages from A to B take so long from now on
-//! lag N   catch-up N     its copy of the log stands still, and goes on
-//! disk silent|answers [N...]       to these nodes, or to all
-//! heard N EPOCH          it has heard of this epoch, which no log has
-//! host N                 a host that the log has not heard of
-//! give N                 the owner gives G to this node
-//! write   release   admit N   expel N   forget N       the owner writes a record
+//! cluster N [profile=NAME] [mode=spc2] [drift=PPM] [off=N,...] [line=yes]
+//!                      creates N nodes and starts all except those in `off`;
+//!                      with `line`, their arbiters can wait in line
+//! clock N PPM          N's clock runs fast by PPM; use before N starts
+//! start N [behind=K]   starts N with a replica that lacks K records
+//! end N   kill N       N's service exits; N's host dies
+//! stall N D            stalls N's service, but not its group
+//! cut A B   cut-one-way A B      cuts a link in both directions, or in one
+//! slow A B D           delays future messages from A to B by D
+//! lag N   catch-up N   pauses or resumes replication to N
+//! disk silent|answers [N...]      whether the disk responds to these nodes (default: all)
+//! heard N EPOCH        N learns of an epoch that is in no log
+//! host N               adds a host that is not in the log
+//! give N               the owner assigns G to N
+//! write   release   admit N   expel N   forget N      the owner writes a record
 //! park N   leave N
-//! aside N                its copy was set aside: it begins with nothing
-//! heir N                 the disk is promised to this node
-//! disk-since N E.P       by its copy this change has named the quorum disk
-//! link N up|none         a network leads to it, or none has done so since its boot
-//! run D                  what happens meanwhile
-//! show                   what each node is, what it may do and for how long
+//! aside N              sets N's replica aside, so that N starts with an empty one
+//! heir N               promises the disk to N
+//! disk-since N E.P     in N's replica, the change at E.P selected the quorum disk
+//! link N up|none       N has a network link, or has had none since it booted
+//! run D                runs for D and prints the events
+//! show                 prints each node's role and the time left on its lease
 //! ```
+//!
+//! `mend` repairs all links.
 
 use super::world::{What, World};
 use goldenscript::{Argument, Command, Context};

@@ -1,4 +1,4 @@
-//! Events in a few words.
+//! Short descriptions of events, for script output.
 
 use quorum_core::membership::{MembershipEvent, Suspicion};
 

@@ -1,14 +1,17 @@
-//! A small cluster around a simple and correct disk, on clocks of their own: for scripts and for random schedules.
+//! A small cluster with a simple, correct disk and independent clocks, for scripts and random
+//! schedules.
 //!
-//! The membership of each node is the shipped one. Everything beside it is as plain as its rules allow:
+//! Each node runs the production membership machine. Everything else is the simplest model that
+//! follows the rules:
 //!
-//! * **The disk** lets one node write. A challenger registers, and takes the disk when its registration has outlived a
-//!   whole wait; a clean round removes it.
-//! * **The log** is one list. What an owner begins to write is durable a moment later if it still has the disk.
-//! * **One group**, G, runs where the log says. Monitors silence it q after the end of the lease that they were told, also
-//!   while their service stands still or is dead.
+//! * **The disk** lets one node write. A challenger registers, and takes the disk if its
+//!   registration survives a full wait. A clean round removes the registration.
+//! * **The log** is a single list. An owner's write becomes durable shortly afterwards if that
+//!   owner still holds the disk.
+//! * **One group**, G, runs where the log assigns it. A monitor freezes G at time q after the end
+//!   of the last lease it received, even if its service is stalled or dead.
 //!
-//! After every step [`World::check`] demands what the leases are for.
+//! After every step, `checks::all` verifies the lease invariants.
 
 mod order;
 
@@ -23,21 +26,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub(crate) const STEP: Duration = Duration::from_millis(1);
-/// From `Held` until an owner has read the log and claimed it.
+/// Time from `Held` until the owner has read and claimed the log.
 const REPLAY: Duration = Duration::from_millis(100);
 
-/// What a record of the log says.
+/// The content of a log record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum What {
     Epoch,
     Data,
-    /// G to this node.
+    /// Assigns G to this node.
     Assign(u8),
     Release,
     Admit(u8),
     Known(u8),
     Expel(u8),
-    /// Everything of an expelled node is over.
+    /// Removes an expelled node whose rights have all expired.
     Forget(u8),
 }
 
@@ -47,15 +50,15 @@ pub(crate) struct Record {
     pub(crate) what: What,
 }
 
-/// Where a node's arbiter is.
+/// The state of a node's arbiter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Arbiter {
     Idle,
-    /// It wants to stand in line, or does since then, by its own clock.
+    /// Waiting in line since this local time, or `None` if not yet registered.
     Lines(Option<Instant>),
-    /// It has registered, by its own clock.
+    /// Registered at this local time.
     Registered(Instant),
-    /// It owned the disk, which has been silent since, or wants it.
+    /// About to inspect the disk, to contend for it or to regain it after it stopped responding.
     Looks,
     Owner {
         proof: Instant,
@@ -63,24 +66,24 @@ pub(crate) enum Arbiter {
     },
 }
 
-/// The group, as a node's monitor has it.
+/// The group's state in a node's monitor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Running {
     /// The length of the log up to the assignment.
     pub(crate) assigned: usize,
-    /// The end of the lease that the monitor was told, by the node's clock.
+    /// The last lease expiry that the monitor received, in local time.
     pub(crate) until: Instant,
     pub(crate) frozen: bool,
 }
 
-/// What an owner does beside membership.
+/// An owner's state outside the membership machine.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Desk {
-    /// It has read the log when its clock shows this.
+    /// The local time at which the log replay completes.
     replayed_at: Option<Instant>,
-    /// What it is writing, and when that is done.
+    /// The record being written, and its completion time.
     writing: Option<(Record, Duration)>,
-    /// Until when each node may answer from before this length of the log.
+    /// For each log length, the time until which each node may still serve older state.
     waits: BTreeMap<usize, BTreeMap<u8, Instant>>,
     begins_epoch: bool,
 }
@@ -89,10 +92,10 @@ pub(crate) struct Host {
     pub(crate) clock: Clock,
     pub(crate) lives: u64,
     pub(crate) service: Option<Membership>,
-    /// So much of the log has been applied to its copy.
+    /// Number of log records applied to the host's replica.
     pub(crate) copy: usize,
     pub(crate) arbiter: Arbiter,
-    /// The service stands still until then; its monitors do not.
+    /// The end of the service's stall. Monitors keep running during a stall.
     pub(crate) stalled_until: Duration,
     pub(crate) running: Option<Running>,
     pub(crate) desk: Desk,
@@ -104,7 +107,7 @@ pub(crate) struct Disk {
     pub(crate) holder: Option<u8>,
     pub(crate) parked: bool,
     pub(crate) registered: BTreeSet<u8>,
-    /// It answers none of these nodes.
+    /// The nodes to which the disk does not respond.
     pub(crate) silent: BTreeSet<u8>,
 }
 
@@ -117,25 +120,25 @@ pub(crate) struct World {
     pub(crate) log: Vec<Record>,
     mail: BTreeMap<(Duration, u64), (u8, u8, Datagram)>,
     letters: u64,
-    /// No message passes from the first to the second.
+    /// The cut links, as (sender, receiver).
     pub(crate) cut: BTreeSet<(u8, u8)>,
-    /// Arbiters stand in line when they are told to.
+    /// Whether arbiters obey orders to wait in line.
     pub(crate) has_line: bool,
-    /// A message from the first to the second takes so long.
+    /// Message delays, by (sender, receiver).
     pub(crate) slow: BTreeMap<(u8, u8), Duration>,
-    /// Nodes whose copies stand still.
+    /// The nodes whose replication is paused.
     pub(crate) lags: BTreeSet<u8>,
-    /// So many of a thousand messages are lost, and one may take so long.
+    /// Message loss rate, per thousand. `delay` is the maximum message delay.
     pub(crate) loss: u64,
     pub(crate) delay: Duration,
     pub(crate) rng: Rng,
-    /// Writers were told that this length of the log is everywhere.
+    /// The log length that was acknowledged to writers as applied everywhere.
     pub(crate) everywhere: usize,
-    /// Assignments that their nodes have reported stopped, in answer to a release.
+    /// Assignments that their nodes have reported as stopped after a release.
     pub(crate) stopped: BTreeSet<usize>,
     pub(crate) timeline: Vec<String>,
     pub(crate) violations: Vec<String>,
-    /// What was counted, by its name.
+    /// Event counters, by name.
     pub(crate) counts: BTreeMap<String, u64>,
 }
 
@@ -165,7 +168,7 @@ impl World {
         }
     }
 
-    /// A node that the cluster has from its beginning.
+    /// Adds a founding node of the cluster.
     pub(crate) fn add(&mut self, number: u8, clock: Clock) {
         self.log.push(Record {
             position: Position {
@@ -181,7 +184,7 @@ impl World {
         self.everywhere = self.log.len();
     }
 
-    /// A host that no log has heard of.
+    /// Adds a host without recording it in the log.
     pub(crate) fn add_host(&mut self, number: u8, clock: Clock) {
         let host = Host {
             clock,
@@ -206,14 +209,14 @@ impl World {
         self.timeline.push(format!("{at:>6} ms  {number}: {text}"));
     }
 
-    /// What the node's clock shows.
+    /// Returns the time on the node's clock.
     pub(crate) fn shows(&self, number: u8) -> Instant {
         self.hosts[&number]
             .clock
             .shows(Instant::since_zero(self.now))
     }
 
-    /// The nodes that the log has up to this length.
+    /// Returns the nodes according to the first `length` log records.
     fn nodes(&self, length: usize) -> BTreeMap<NodeNumber, NodeStanding> {
         let mut nodes = BTreeMap::new();
         for record in &self.log[..length] {
@@ -229,7 +232,8 @@ impl World {
         nodes
     }
 
-    /// G in this much of the log: the length up to its last assignment, its node, and whether it was released since.
+    /// Returns G's placement according to the first `length` log records: the log length at its
+    /// last assignment, its node, and whether it has been released since.
     pub(crate) fn placement(&self, length: usize) -> Option<(usize, u8, bool)> {
         let mut last = None;
         for (index, record) in self.log[..length].iter().enumerate() {
@@ -242,7 +246,7 @@ impl World {
         last
     }
 
-    /// Starts a node's service, whose file has this much of the log.
+    /// Starts a node's service with a replica that holds `copy` log records.
     pub(crate) fn start(&mut self, number: u8, copy: usize) {
         let now = self.shows(number);
         let nodes = self.nodes(copy);
@@ -263,7 +267,7 @@ impl World {
         self.disk.registered.remove(&number);
     }
 
-    /// Its service is gone; what runs on it is not.
+    /// Terminates a node's service and leaves its group running.
     pub(crate) fn end(&mut self, number: u8) {
         if let Some(host) = self.hosts.get_mut(&number) {
             (host.service, host.arbiter) = (None, Arbiter::Idle);
@@ -271,7 +275,7 @@ impl World {
         }
     }
 
-    /// The whole host is gone.
+    /// Kills a host, including its group.
     pub(crate) fn kill(&mut self, number: u8) {
         self.end(number);
         if let Some(host) = self.hosts.get_mut(&number) {
@@ -312,7 +316,7 @@ impl World {
         checks::all(self);
     }
 
-    /// Calls the node's membership, if it is there.
+    /// Calls `change` on the node's membership machine, if the service is running.
     pub(crate) fn with(&mut self, number: u8, change: impl FnOnce(&mut Membership, Instant)) {
         let now = self.shows(number);
         if let Some(service) = self.service(number) {
@@ -325,7 +329,7 @@ impl World {
         self.hosts.get_mut(&number)?.service.as_mut()
     }
 
-    /// What a node's one thread does: its mail, its clock, its disk, its copy, its group.
+    /// Runs one iteration of a node's main loop: inbox, timers, disk, replica and group.
     fn serve(&mut self, number: u8) {
         let now = self.shows(number);
         let inbox = self
@@ -442,7 +446,7 @@ impl World {
             .insert((self.now + delay, self.letters), (from, to, datagram));
     }
 
-    /// The owner gives the disk away.
+    /// Makes the owner park the disk.
     pub(crate) fn park(&mut self, number: u8) {
         if self.disk.holder != Some(number) || self.disk.silent.contains(&number) {
             return;
@@ -457,7 +461,7 @@ impl World {
         self.with(number, |service, now| service.disk(now, DiskNews::Parked));
     }
 
-    /// The owner gives back a disk that counts no more.
+    /// Makes the owner release a disk that is no longer the quorum disk.
     fn give_back(&mut self, number: u8) {
         self.count("give back");
         self.tell(number, "gives the disk back");
@@ -468,7 +472,7 @@ impl World {
         }
     }
 
-    /// One step of the node's arbiter. A command is sent, executed and answered at once, or not at all.
+    /// Runs one step of the node's arbiter. A command completes instantly or not at all.
     fn arbitrate(&mut self, number: u8, now: Instant) {
         let times = self.times.arbitration;
         let silent = self.disk.silent.contains(&number);

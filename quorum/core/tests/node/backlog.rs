@@ -1,4 +1,4 @@
-//! A member that answers heartbeats and receives no changes.
+//! Tests of a member that exchanges heartbeats but receives no changes.
 
 use super::world::World;
 use super::{A, B, C, web};
@@ -6,7 +6,8 @@ use quorum_core::change::{Setting, Verb};
 use quorum_core::ids::NodeNumber;
 use std::time::Duration;
 
-/// The owner, a member that runs `web`, and the member to which `web` would fail over.
+/// Returns a cluster with its owner, the member that runs `web`, and the member to which `web`
+/// would fail over.
 fn cluster() -> (World, [NodeNumber; 3]) {
     let mut world = World::of_three();
     let owner = world.owner().expect("an owner");

@@ -1,4 +1,4 @@
-//! Programs of different protocol levels in one cluster.
+//! Tests of clusters whose nodes support different protocol levels.
 
 use super::world::World;
 use super::{B, C};

@@ -1,5 +1,5 @@
-//! Whole nodes on a virtual clock, with a disk and a network that work: what a cluster does when nothing is wrong, and when
-//! a node is gone.
+//! Tests of complete nodes on a virtual clock, with a reliable disk and network: normal operation
+//! and node loss.
 
 mod backlog;
 mod levels;
@@ -71,7 +71,7 @@ fn a_lost_member_s_group_starts_elsewhere_when_its_lease_is_over() {
     let took = world.measure("web runs elsewhere", |world| {
         world.kill(member);
     });
-    // The lease, the time in which its monitors silence it, and a little for the log and the others.
+    // The lease, the monitors' freeze time, and a margin for the log and the other nodes.
     assert!(took <= Duration::from_millis(2700), "{took:?}");
 }
 
@@ -93,7 +93,8 @@ fn a_lost_owner_s_group_starts_elsewhere() {
     let took = world.measure("web runs elsewhere", |world| {
         world.kill(owner);
     });
-    // The others notice it first, and count its leases from their challenge on.
+    // The other nodes must first detect the loss, and count the old owner's leases from their
+    // challenge.
     assert!(took <= Duration::from_millis(3000), "{took:?}");
 }
 
@@ -111,7 +112,7 @@ fn a_node_without_a_freezer_is_waited_for_longer() {
         },
     );
     world.until("web runs there", |world| world.runs("web") == Some(B));
-    // The world sees to it that nothing starts before B is surely silent.
+    // The world asserts that nothing starts before B's groups are certainly frozen.
     world.measure("web runs elsewhere", |world| world.kill(B));
     assert_ne!(world.runs("web"), Some(B));
 }
@@ -127,7 +128,8 @@ fn a_log_that_ends_is_claimed_again_with_the_next_proof() {
     assert_eq!(world.claims, claims + 1);
 }
 
-/// With two nodes left nobody else is heard, and still nothing waits as after a cold start.
+/// When one of the last two nodes dies, the survivor reaches no peer, but must not wait as it would
+/// after a cold start.
 #[test]
 fn the_last_node_takes_over_at_once() {
     let mut world = World::of_three();
@@ -158,7 +160,7 @@ fn an_owner_that_no_network_leads_to_gives_way_to_a_node_that_one_does() {
     world.until("another node owns the disk", |world| {
         world.owner().is_some_and(|now| now != owner)
     });
-    // It stays there, also when the first one comes back.
+    // The disk stays with the new owner, even when the first one returns.
     let second = world.owner();
     world.wait(Duration::from_secs(40));
     assert_eq!(world.owner(), second);
@@ -230,7 +232,7 @@ fn the_first_group_of_a_new_cluster_waits_for_nobody() {
         world.done(A, b);
     });
     assert!(took < lease / 2, "{took:?}: b has never had a lease");
-    // An earlier life of this node's may have admitted somebody since, for all that the disk tells.
+    // The disk cannot rule out that an earlier incarnation of this node admitted another node.
     world.kill(A);
     world.boot_without_copy(A);
     let took = world.measure("web runs again", |world| {
@@ -247,7 +249,7 @@ fn a_request_without_an_owner_waits_for_one() {
     let owner = world.owner().expect("an owner");
     let member = if owner == B { C } else { B };
     world.kill(owner);
-    // The world sees to it that no node wants to be woken for what has passed.
+    // The world asserts that no node sets a deadline in the past.
     let stop = Verb::StopGroup {
         group: "web".into(),
     };

@@ -1,4 +1,5 @@
-//! Nodes, a disk with a log, and a network, on a virtual clock. Everything works; a node can be killed.
+//! Simulates nodes, a disk with a log, and a network on a virtual clock. All parts are reliable,
+//! but a test can kill a node.
 
 use quorum_core::Instant;
 use quorum_core::arbitration::Mode;
@@ -25,7 +26,7 @@ enum Event {
     Checkpointed(NodeNumber, Position),
     Opened(NodeNumber),
     News(NodeNumber, News),
-    /// A contender looks whether the owner has defended since.
+    /// A contender checks whether the owner has defended the disk since this instant.
     Look(NodeNumber, Instant),
     Defend(NodeNumber),
     MarkSent(NodeNumber),
@@ -37,7 +38,7 @@ struct Disk {
     owner: Option<NodeNumber>,
     defended: Instant,
     contenders: BTreeSet<NodeNumber>,
-    /// Its last owner has given it away.
+    /// Whether the last owner parked the disk.
     parked: bool,
     checkpoint: Database,
     log: Vec<Transaction>,
@@ -50,37 +51,38 @@ pub(crate) struct World {
     nodes: BTreeMap<NodeNumber, Node>,
     disk: Disk,
     times: ClusterTimes,
-    /// What runs where, and until when: the monitors freeze it then.
+    /// The running groups by node and name, each with its assignment and start time. The monitors
+    /// freeze them at the node's deadline in `until`.
     running: BTreeMap<(NodeNumber, String), (Position, Instant)>,
     until: BTreeMap<NodeNumber, Instant>,
-    /// No network leads there.
+    /// The nodes without a network connection.
     unplugged: BTreeSet<NodeNumber>,
-    /// The nodes whose program is not the newest.
+    /// The protocol levels of the nodes that run an older version.
     pub(crate) levels: BTreeMap<NodeNumber, Level>,
-    /// These exchange heartbeats, but no messages.
+    /// The nodes that exchange heartbeats but no messages.
     pub(crate) blocked: BTreeSet<NodeNumber>,
-    /// These do not reach the disk.
+    /// The nodes that cannot reach the disk.
     pub(crate) diskless: BTreeSet<NodeNumber>,
-    /// These have no freezer.
+    /// The nodes without a cgroup freezer.
     by_signals: BTreeSet<NodeNumber>,
     answers: BTreeMap<u64, Answer>,
     everywhere: BTreeSet<u64>,
-    /// How often a log was claimed.
+    /// Number of times the log was claimed.
     pub(crate) claims: u32,
 }
 
 impl World {
-    /// Three nodes of one cluster, one of which owns the disk and gives orders.
+    /// Creates a three-node cluster and runs it until an owner gives orders.
     pub(crate) fn of_three() -> Self {
         Self::of_three_without_freezer_on(&[])
     }
 
-    /// The same, where some have to silence what they run by signals.
+    /// Like `of_three`, but the given nodes must freeze their groups with signals.
     pub(crate) fn of_three_without_freezer_on(by_signals: &[NodeNumber]) -> Self {
         Self::of(&["a", "b", "c"], by_signals)
     }
 
-    /// A cluster that was just created, with the one node that did so.
+    /// Creates a new cluster that contains only its founding node.
     pub(crate) fn of_one() -> Self {
         Self::of(&["a"], &[])
     }
@@ -162,7 +164,7 @@ impl World {
         database
     }
 
-    /// Starts a node whose copy of the database is lost.
+    /// Starts a node that has lost its replica.
     pub(crate) fn boot_without_copy(&mut self, me: NodeNumber) {
         self.boot(me, Copy::default());
     }
@@ -182,7 +184,7 @@ impl World {
         };
         let now = self.clock();
         let mut node = Node::new(origin, now);
-        // Its host was switched off.
+        // The host was off, so none of its groups survive.
         self.running.retain(|(node, _), _| *node != me);
         node.found(now, Vec::new());
         for other in self.nodes.keys().copied().collect::<Vec<_>>() {
@@ -265,7 +267,7 @@ impl World {
             DiskOrder::Contend
             | DiskOrder::Prove
             | DiskOrder::LookForMark
-            // Its arbiters have no line.
+            // This world's arbiters cannot wait in line.
             | DiskOrder::StandInLine => {}
             DiskOrder::Park => {
                 (self.disk.owner, self.disk.parked) = (None, true);
@@ -282,7 +284,7 @@ impl World {
         if self.disk.owner.is_some() && self.disk.defended >= registered {
             let wait = self.times.arbitration.challenge_wait;
             self.at(wait, Event::Look(me, self.now));
-            // The owner has met the key of this contender.
+            // The owner has seen this contender's key.
             let is_reached = self.nodes[&me].is_reached(self.now);
             if let Some(owner) = self.disk.owner {
                 self.with(owner, |node, now| node.challenged(now, is_reached));
@@ -327,7 +329,7 @@ impl World {
                 self.at(DELAY, Event::Checkpointed(me, upto));
             }
             LogOrder::Park => self.at(DELAY, Event::MarkSent(me)),
-            // This log is read by its owner alone.
+            // Only the owner reads this log.
             LogOrder::Close | LogOrder::Look => {}
             other => panic!("what is {other:?}?"),
         }
@@ -366,7 +368,7 @@ impl World {
         }
     }
 
-    /// No other node runs this group at this instant.
+    /// Asserts that no other node is running `group`.
     fn only_here(&self, me: NodeNumber, group: &str) {
         for (node, name) in self.running.keys() {
             if name == group && *node != me {
@@ -420,7 +422,7 @@ impl World {
         }
     }
 
-    /// Lets time pass until this is so.
+    /// Runs until the condition holds.
     pub(crate) fn until(&mut self, what: &str, is_so: impl Fn(&Self) -> bool) {
         let end = self.now + Duration::from_secs(60);
         while !is_so(self) {
@@ -429,7 +431,7 @@ impl World {
         }
     }
 
-    /// Whoever gives orders.
+    /// Returns the owner that currently gives orders.
     pub(crate) fn owner(&self) -> Option<NodeNumber> {
         use quorum_core::membership::Role;
         let orders = |node: &Node| node.role(self.now) == Role::Owner { ordering: true };
@@ -437,7 +439,7 @@ impl World {
         nodes.find(|(_, node)| orders(node)).map(|(n, _)| *n)
     }
 
-    /// The log says that this node has left, and it holds no lease.
+    /// Returns a node's state machine and the current time.
     pub(crate) fn node(&self, node: NodeNumber) -> (&Node, Now) {
         (&self.nodes[&node], self.clock())
     }
@@ -451,7 +453,7 @@ impl World {
         said && !self.nodes[&node].lease().runs(self.now)
     }
 
-    /// Where the group runs, by the monitors.
+    /// Returns the node that runs `group`, according to the monitors.
     pub(crate) fn runs(&self, group: &str) -> Option<NodeNumber> {
         let alive = |node: &NodeNumber| self.nodes.contains_key(node);
         let mut running = self.running.keys();
@@ -460,7 +462,7 @@ impl World {
             .map(|(node, _)| *node)
     }
 
-    /// Whether this node has started the group. Another one may still have a frozen instance.
+    /// Returns whether `node` has started `group`. Another node may still have a frozen instance.
     pub(crate) fn runs_on(&self, group: &str, node: NodeNumber) -> bool {
         self.running.contains_key(&(node, group.to_owned()))
     }
@@ -470,12 +472,12 @@ impl World {
         found.expect("a node of the database").to_owned()
     }
 
-    /// Requests a change on that node, and returns its ticket and its answer.
+    /// Requests a change on node `on`, and returns the ticket and the reply.
     pub(crate) fn ask(&mut self, on: NodeNumber, verb: Verb) -> (u64, Answer) {
         self.send(on, verb, true)
     }
 
-    /// Asks for the position that a linearizable read on that node must wait for.
+    /// Requests the position that a linearizable read on node `on` must wait for.
     pub(crate) fn ask_latest(&mut self, on: NodeNumber) -> Answer {
         let entries = Vec::new();
         self.send(on, Verb::SetConfig { entries }, false).1
@@ -499,7 +501,8 @@ impl World {
         (ticket, self.answers[&ticket].clone())
     }
 
-    /// Asks for this on that node, and waits until it is done everywhere. Did anything change?
+    /// Requests a change on node `on` and waits until it is applied everywhere. Returns whether
+    /// anything changed.
     pub(crate) fn done(&mut self, on: NodeNumber, verb: Verb) -> bool {
         let (ticket, answer) = self.ask(on, verb);
         let Answer::Done { changed, .. } = answer else {
@@ -509,12 +512,12 @@ impl World {
         changed
     }
 
-    /// The log takes nothing more from this node.
+    /// Makes the node's log handle fail.
     pub(crate) fn end_log(&mut self, of: NodeNumber) {
         self.with(of, |node, now| node.log_ended(now, "no proof in time"));
     }
 
-    /// Networks lead to these nodes, and not to those.
+    /// Disconnects the nodes in `unplugged` and connects all others.
     pub(crate) fn plug(&mut self, unplugged: &[NodeNumber]) {
         self.unplugged = unplugged.iter().copied().collect();
         for node in self.nodes.keys().copied().collect::<Vec<_>>() {
@@ -538,7 +541,7 @@ impl World {
         }
     }
 
-    /// How long it takes from this act until `web` runs again.
+    /// Returns the time from `act` until `web` runs again.
     pub(crate) fn measure(&mut self, what: &str, act: impl FnOnce(&mut Self)) -> Duration {
         let from = self.now;
         act(self);

@@ -1,4 +1,4 @@
-//! Every guard, switched off: the script that is about it comes out differently.
+//! Checks that disabling any guard changes the output of its script.
 
 use super::script::Script;
 use quorum_core::placement::{Guard, Guards};

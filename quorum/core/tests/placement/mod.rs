@@ -1,5 +1,5 @@
-//! Where groups run, and what people can ask for: a script for every rule, the guards, each switched off, and what holds
-//! in every world.
+//! Tests of placement and operator requests: one script per rule, a run with each guard disabled,
+//! and property tests.
 
 mod guards;
 mod property;

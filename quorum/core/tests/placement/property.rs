@@ -1,9 +1,10 @@
-//! What holds in every world, whatever fails and whatever people ask for meanwhile:
+//! Properties that hold under any sequence of failures and operator requests:
 //!
-//! * no group ever runs on two nodes;
-//! * a node is named for a group only if it may run it, by a second reading of the rules;
-//! * a round makes one order for a group at most, and the same ones on every node;
-//! * when everything is well again, every group that is wanted runs.
+//! * No group ever runs on two nodes.
+//! * A group is assigned only to an eligible node, according to an independent implementation of
+//!   the rules.
+//! * A round produces at most one order per group, and the same orders on every node.
+//! * Once all faults are repaired, every wanted group runs.
 
 use super::world::World;
 use proptest::prelude::*;
@@ -16,7 +17,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 const NODES: [&str; 3] = ["a", "b", "c"];
-/// The first has no wishes, the second follows the first, the third is on the quorum disk, the fourth cannot be fenced.
+/// `web` has no constraints, `app` starts after `web`, `files` is on the quorum disk, and `mail`
+/// cannot be fenced.
 const GROUPS: [&str; 4] = ["web", "app", "files", "mail"];
 
 #[derive(Clone, Debug)]
@@ -151,7 +153,7 @@ fn take(world: &mut World, step: &Step) -> Result<(), TestCaseError> {
         Step::Copy(node) => world.copy(NODES[*node]),
         Step::Start(node) => world.follow(NODES[*node], true),
         Step::Stop(node) => world.follow(NODES[*node], false),
-        // The owner is lost when somebody else owns the disk.
+        // The owner only counts as lost once another node owns the disk.
         Step::Cut(node) if world.seen.owner == NODES[*node] => {}
         Step::Cut(node) => world.cut(NODES[*node]),
         Step::End(node) => world.end(NODES[*node]),
@@ -226,7 +228,7 @@ fn may_run(world: &World, views: &Views, group: &Group, name: &str) -> bool {
         && !views.cluster.stopped
 }
 
-/// Until the planner has nothing left to order, whatever is still broken.
+/// Runs until the planner has no more orders, even if faults remain.
 fn rest(world: &mut World) -> Result<(), TestCaseError> {
     for _ in 0..40 {
         world.obey();
@@ -240,7 +242,7 @@ fn rest(world: &mut World) -> Result<(), TestCaseError> {
     Err(TestCaseError::fail("the planner never comes to rest"))
 }
 
-/// Everything is mended, everybody is there, and everything is wanted.
+/// Repairs all faults, brings all nodes back, and starts all groups.
 fn heal(world: &mut World) {
     world.broken.clear();
     for node in NODES {
@@ -259,12 +261,12 @@ fn heal(world: &mut World) {
         .expect("it can always be started");
     for group in GROUPS {
         let group = group.to_owned();
-        // Groups that were deleted stay so.
+        // Deleted groups stay deleted.
         let unhold = Verb::UnholdGroup {
             group: group.clone(),
         };
         drop(world.ask(&unhold.into()));
-        // The nodes that may run it need not have the quorum disk.
+        // The group's allowed nodes might not include the owner of the quorum disk.
         let settings = vec![Setting::new("prefer", ""), Setting::new("only", "")];
         let anywhere = Verb::SetGroup {
             group: group.clone(),
@@ -294,7 +296,8 @@ proptest! {
     }
 }
 
-/// The guards that keep a group from running twice: without any one of them some world shows it.
+/// Disabling any guard that prevents a group from running twice must cause a violation in some
+/// world.
 #[test]
 fn without_its_guard_a_group_runs_twice_in_some_world() {
     for guard in [
@@ -328,7 +331,8 @@ fn without_its_guard_a_group_runs_twice_in_some_world() {
     }
 }
 
-/// Somebody vouches for a member whose copy does not have the release yet: it would start the group afterwards.
+/// An operator vouches for a member whose replica lacks the release. If that were accepted, the
+/// member could still start the group afterwards.
 #[test]
 fn nobody_can_vouch_for_a_member_that_has_not_heard_of_the_release() {
     let mut world = begin(Guards::ALL_ON);

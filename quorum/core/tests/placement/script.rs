@@ -1,29 +1,32 @@
-//! The scripts under `testscripts/placement` and `testscripts/change`.
+//! Runs the scripts in `testscripts/placement` and `testscripts/change`.
 //!
 //! ```text
-//! cluster a b c                    three members, up for an hour; the first one owns the quorum disk
-//! group G [kind=K] [disk=D] [SETTING=V]…   a group with one resource
-//! qctl NOUN VERB …                 what a person asks for: its effects, "unchanged", or the refusal
-//! run                              plan and obey until nothing is left to order
-//! plan                             one round of the planner, which nobody obeys
-//! obey                             every member does what the database says, and reports it
-//! fails N… | cut N | end N | up N  a node fails (cut, then end): silent; its leases are over; heard again
-//! breaks G N WHY | mends G N       the group fails whenever it starts there
-//! brief G N WHY                    it begins there, and fails when the nodes obey again
-//! unable G N WHY | able G N        a node says that it cannot run it, or that it can again
-//! unplug N NET WHY | plug N NET    nobody reaches the node in this network, or everybody does again
-//! earlier N                        the node runs a version that knows no guests
-//! cold yes|no                      the whole cluster has just started
-//! owner N                          it owns the quorum disk from now on
-//! disk                             the quorum disk goes where it is to go, if it may
-//! diskless N                       it will not get the quorum disk
-//! wait D                           time passes: 5m, 2h
-//! clock-back D                     somebody sets the clock back
-//! clock-at HH:MM                   the clock on the wall shows that, though no time has passed: summer time begins or ends
-//! show                             where every group is, and who would take it
-//! what-if N                        who would take what if this node failed
-//! what-if network W [N] | disk     the same for a network, everywhere or for one node, and for the quorum disk
+//! cluster a b c                  three members, up for an hour; the first is the owner
+//! group G [kind=K] [disk=D] [SETTING=V]…   creates a group with one resource
+//! qctl NOUN VERB …               a request; prints its effects, "unchanged" or the refusal
+//! run                            repeats `plan` and `obey` until there are no more orders
+//! plan                           runs the planner once, without executing its orders
+//! obey                           every member acts on the database and reports back
+//! cut N | end N | up N           N is unreachable; its leases expire; N is back
+//! fails N…                       `cut`, then `end`
+//! breaks G N WHY                 G fails whenever it starts on N
+//! brief G N WHY                  G starts on N and fails at the next `obey`
+//! unable G N WHY | able G N      N reports that it cannot run G, or can again
+//! unplug N NET WHY | plug N NET  N becomes unreachable or reachable on NET
+//! earlier N                      N runs a version without support for guests
+//! cold yes|no                    whether the whole cluster has just started
+//! owner N                        N becomes the owner of the quorum disk
+//! disk                           performs a pending hand-over of the disk, if allowed
+//! diskless N                     N cannot take the quorum disk
+//! wait D                         advances time, such as by 5m or 2h
+//! clock-back D                   sets the clock back
+//! clock-at HH:MM                 changes only the local time, as daylight saving does
+//! show                           prints each group's node and failover target
+//! what-if N                      forecasts the placement after a failure of N
+//! what-if network W [N] | disk   the same for a network (all nodes or N), or the quorum disk
 //! ```
+//!
+//! `mends G N` undoes `breaks` and `brief`.
 
 use super::world::World;
 use goldenscript::{Command, Context};
@@ -199,7 +202,7 @@ impl Script {
         })
     }
 
-    /// Until nothing is left to order.
+    /// Plans and executes orders until none are left.
     fn settle(&mut self) -> String {
         let mut text = String::new();
         for _ in 0..32 {

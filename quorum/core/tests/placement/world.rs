@@ -1,7 +1,8 @@
-//! A small cluster around the planner: nodes that each have a copy of the database, run what it names for them, and report.
+//! A small model cluster for the planner. Each node has a replica of the database, runs the groups
+//! assigned to it, and reports their state.
 //!
-//! A node that is cut off runs on until its end is over. No group may ever run on two nodes: whoever starts one where it still
-//! runs elsewhere leaves a line in `violations`.
+//! A node that is cut off keeps running its groups until its leases expire. No group may ever run
+//! on two nodes, so starting one that still runs elsewhere adds a line to `violations`.
 
 use quorum_core::change::{Change, Verb};
 use quorum_core::database::{Database, Effect, Refusal, Transaction, What};
@@ -19,18 +20,18 @@ pub(crate) struct World {
     pub(crate) seen: Seen,
     pub(crate) clock: Clock,
     pub(crate) guards: Guards,
-    /// What each node runs, by group, under which assignment.
+    /// The assignment of each running group, by node and group.
     pub(crate) running: BTreeMap<String, BTreeMap<String, Position>>,
-    /// A group that fails wherever it is started there, with the reason.
+    /// The (group, node) pairs for which every start fails, with the reason.
     pub(crate) broken: BTreeMap<(String, String), String>,
-    /// A group that begins there, and fails when its node obeys again, with the reason.
+    /// The (group, node) pairs that start and then fail at the node's next `obey`, with the reason.
     pub(crate) brief: BTreeMap<(String, String), String>,
     /// Nodes that cannot take the quorum disk.
     pub(crate) diskless: BTreeSet<String>,
     pub(crate) violations: Vec<String>,
-    /// The copy of the database that each node has.
+    /// Each node's replica of the database.
     copies: BTreeMap<String, Database>,
-    /// The last start of each node's service.
+    /// The latest incarnation of each node's service.
     lives: BTreeMap<String, Life>,
 }
 
@@ -54,7 +55,7 @@ impl World {
         }
     }
 
-    /// The position of the next transaction.
+    /// Returns the position of the next transaction.
     pub(crate) fn next(&self) -> Position {
         let last = self.database.position();
         Position {
@@ -84,7 +85,7 @@ impl World {
             .expect("it is the next one");
     }
 
-    /// This node owns the quorum disk from now on. It knows of the others only what it hears itself.
+    /// Makes `node` the owner of the quorum disk. It does not inherit the previous owner's reports.
     pub(crate) fn own(&mut self, node: &str) {
         self.seen.owner = node.to_owned();
         self.seen.groups.clear();
@@ -101,13 +102,13 @@ impl World {
         let effects = change.judge(&self.database, &self.seen, self.next())?;
         self.write(What::Change(effects.clone()));
         if let Verb::ReleaseGroup { group, node, .. } = &change.verb {
-            // Who says so has seen to it.
+            // The operator has made sure that the group no longer runs there.
             self.silence(node, group);
         }
         Ok(effects)
     }
 
-    /// One round of the planner.
+    /// Runs one round of the planner.
     pub(crate) fn plan(&mut self) -> Vec<Order> {
         let orders = plan_with(
             self.guards,
@@ -122,7 +123,8 @@ impl World {
         orders
     }
 
-    /// The disk goes where it is to go, if somebody can take it.
+    /// Performs a pending hand-over of the disk. The owner keeps the disk if the target cannot take
+    /// it.
     pub(crate) fn hand_over(&mut self) -> Option<String> {
         let to = disk_goes_to_with(self.guards, &self.database, &self.seen, self.next())?;
         let taken = if self.diskless.contains(&to) {
@@ -134,7 +136,7 @@ impl World {
         Some(taken)
     }
 
-    /// Every member gets the newest copy and does what it says. Those that start something are first.
+    /// Updates every member's replica and makes the member act on it. Starts run before stops.
     pub(crate) fn obey(&mut self) {
         let nodes: Vec<String> = self.seen.nodes.keys().cloned().collect();
         nodes.iter().for_each(|node| self.copy(node));
@@ -145,14 +147,15 @@ impl World {
         }
     }
 
-    /// This node gets the newest copy.
+    /// Brings a member's replica up to date.
     pub(crate) fn copy(&mut self, node: &str) {
         if self.seen.is_member(node) {
             self.copies.insert(node.to_owned(), self.database.clone());
         }
     }
 
-    /// This node starts what its copy names, or else stops what it does not, and reports it.
+    /// Makes `node` start its assigned groups if `starts` is set, or else stop the other groups,
+    /// and report the result.
     pub(crate) fn follow(&mut self, node: &str, starts: bool) {
         let Some(copy) = self.copies.get(node).filter(|_| self.seen.is_member(node)) else {
             return;
@@ -246,7 +249,7 @@ impl World {
         });
     }
 
-    /// Its service starts, and is heard at once.
+    /// Starts the node's service, which becomes reachable at once.
     pub(crate) fn up(&mut self, node: &str) {
         let over = self.seen.is_over(node);
         if over || !self.lives.contains_key(node) {
@@ -265,14 +268,14 @@ impl World {
         self.copy(node);
     }
 
-    /// It is silent, and its leases run on.
+    /// Makes the node unreachable. Its leases remain valid.
     pub(crate) fn cut(&mut self, node: &str) {
         let seen = self.seen.nodes.entry(node.to_owned()).or_default();
         seen.member = false;
         seen.life = None;
     }
 
-    /// Its leases are over, and its monitors have silenced everything.
+    /// Expires an unreachable node's leases, so that its monitors stop all its groups.
     pub(crate) fn end(&mut self, node: &str) {
         let seen = self.seen.nodes.entry(node.to_owned()).or_default();
         if !seen.member {

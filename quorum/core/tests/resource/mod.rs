@@ -1,4 +1,5 @@
-//! What runs on a node: each script under `testscripts/resource` is one behaviour, by its name.
+//! Tests of a node's resource runner. Each script in `testscripts/resource` is named after the
+//! behaviour it tests.
 
 mod property;
 
@@ -16,11 +17,11 @@ use std::time::Duration;
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
-/// A runner, and the copy of the database that it goes by.
+/// A runner and the replica that it follows.
 struct Stage {
     runner: Runner,
     named: Named,
-    /// As the runner has heard it last.
+    /// The assignments last passed to the runner.
     heard: Named,
     now: Instant,
 }
@@ -38,7 +39,8 @@ impl Stage {
         }
     }
 
-    /// Whoever decides twice orders nothing more: so nothing has to be decided when a lease only grows longer.
+    /// Checks that evaluating the same state again produces no orders. A mere lease extension
+    /// therefore needs no evaluation.
     fn nothing_is_left_to_decide(&self) -> Outcome<()> {
         let mut again = self.runner.clone();
         again.named(self.now, self.heard.clone());
@@ -47,8 +49,15 @@ impl Stage {
         order.map_or(Ok(()), |left| Err(left.into()))
     }
 
-    /// `name GROUP POSITION [released] [held] [cleared=POSITION] [restarts=COUNT] [within=SECONDS] [RESOURCE[:PARAMETER][!][/NEED/NEED]...]`; with `!`
-    /// it stays where it has failed. The parameters `mounted` and `unfenced` make a file system of it, which a disk guards, or none does.
+    /// Assigns a group to the node.
+    ///
+    /// ```text
+    /// name GROUP POSITION [released] [held] [cleared=POSITION] [restarts=COUNT]
+    ///      [within=SECONDS] [RESOURCE[:PARAMETER][!][/NEED/NEED]...]
+    /// ```
+    ///
+    /// With `!`, a failure of the resource does not move the group. The parameters `mounted` and
+    /// `unfenced` make the resource a file system, with and without disk fencing respectively.
     fn name(&mut self, command: &Command) -> Outcome<()> {
         let mut words = words(command);
         let group = words.next().ok_or("which group?")?;
@@ -92,7 +101,8 @@ impl Stage {
         Ok(())
     }
 
-    /// The runner hears what the copy says. Whether that is all of it or what has changed since makes no difference.
+    /// Passes the replica's assignments to the runner, and checks that full and incremental updates
+    /// give the same result.
     fn hear(&mut self) {
         let mut again = self.runner.clone();
         let named = &self.named;
@@ -191,7 +201,7 @@ impl Stage {
                 self.runner.tick(self.now);
                 return Ok(());
             }
-            // Time passes, and no deadline of the runner comes.
+            // Advance time without ticking the runner.
             "unnoticed" => {
                 self.now = at(first(command)?.parse()?);
                 return Ok(());
@@ -249,7 +259,7 @@ fn spec(needs: &str) -> Spec {
     }
 }
 
-/// Makes a file system of it that no disk guards.
+/// Turns the resource into a file system without disk fencing.
 fn unguard(spec: &mut Spec) {
     spec.kind = "filesystem".into();
     spec.parameters.insert("fence".into(), "none".into());

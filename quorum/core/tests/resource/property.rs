@@ -1,8 +1,10 @@
-//! What holds in whatever order resources fail, orders and news arrive, and people change the group:
+//! Properties that hold for any interleaving of resource failures, orders, updates and operator
+//! changes:
 //!
-//! * a resource starts when nothing of its last life is there, and what it needs is not on its way down or up;
-//! * a group that is reported stopped runs no code, and has left nothing of a file system that no disk guards;
-//! * when everything is well again, all of the group runs.
+//! * A resource starts only when nothing remains of its previous instance and none of its
+//!   dependencies is starting or stopping.
+//! * A group that is reported as stopped runs no code and has left no unfenced file system behind.
+//! * Once all faults are repaired, the whole group runs.
 
 use proptest::prelude::*;
 use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
@@ -14,7 +16,7 @@ use quorum_core::resource::{
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// Each may need some of those before it.
+/// The resource names. A resource may depend only on earlier ones in this list.
 const NAMES: [&str; 4] = ["disk", "address", "service", "cache"];
 const GROUP: &str = "web";
 const LEASE: Duration = Duration::from_secs(5);
@@ -23,17 +25,17 @@ const LEASE: Duration = Duration::from_secs(5);
 enum Step {
     /// The next order reaches the monitors.
     Obey,
-    /// The next news reaches the node.
+    /// The next update from the monitors reaches the node.
     Hear,
-    /// A resource gets on with what it is doing.
+    /// A resource completes its current transition.
     GoOn(usize),
-    /// It fails, and may leave something to be taken away.
+    /// A resource fails. The flag says whether it needs cleanup.
     Fail(usize, bool),
-    /// What stops, or is taken away, hangs.
+    /// A resource hangs while it is stopping or being cleaned up.
     Hang(usize),
     KillMonitor,
     RestartService,
-    /// The last monitor tells what it runs.
+    /// The last monitor reports its running resources.
     HearLast,
     LoseLease,
     GetLease,
@@ -75,16 +77,16 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 enum Phase {
     Starting,
     Online,
-    /// It was told to stop, or to end.
+    /// The resource was ordered to stop or terminate.
     Stopping,
-    /// None of its code runs, and something of it is there.
+    /// The resource runs no code but still needs cleanup.
     Dead,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Asked {
     Run,
-    /// It has failed, and the node was told.
+    /// The resource has failed, and the node was notified.
     Fail,
     Stop,
     End,
@@ -96,13 +98,13 @@ struct Life {
     phase: Phase,
     asked: Asked,
     frozen: bool,
-    /// The node was told that something of it is left.
+    /// Whether leftovers were reported to the node.
     left: bool,
-    /// Until it is gone no other node may have the group.
+    /// Whether this instance prevents other nodes from taking the group.
     bars: bool,
 }
 
-/// A node, and the monitors with what they run.
+/// A node, its monitors, and their resources.
 struct World {
     runner: Runner,
     now: Instant,
@@ -143,7 +145,7 @@ impl World {
         world
     }
 
-    /// The database has one change more, and this node has heard it.
+    /// Applies one database change and delivers it to the node.
     fn change(&mut self, change: impl FnOnce(&mut Assigned)) {
         self.named.applied.place += 1;
         if let Some(group) = self.named.groups.get_mut(GROUP) {
@@ -177,7 +179,7 @@ impl World {
         self.runner.lease(self.now, until, until);
     }
 
-    /// Everything stands still, and what was to end does.
+    /// Expires the lease: running resources freeze, and stopping ones terminate.
     fn lose_lease(&mut self) {
         self.leased = false;
         self.now = self.now + LEASE;
@@ -279,7 +281,7 @@ impl World {
         Ok(())
     }
 
-    /// Nothing of this resource is left.
+    /// Removes the resource's instance completely.
     fn end(&mut self, name: &str) {
         let Some(life) = self.lives.remove(name) else {
             return;
@@ -340,14 +342,14 @@ impl World {
         }
     }
 
-    /// What runs goes on. Orders and news that were on their way are lost.
+    /// Restarts the service. Running resources continue, but orders and updates in flight are lost.
     fn restart_service(&mut self) {
         self.orders.clear();
         self.news.clear();
         let mut found = Vec::new();
         for life in self.lives.values_mut() {
             if life.asked == Asked::End {
-                // A service takes longer to start than a kill to be felt.
+                // A kill takes effect faster than a service restarts.
                 life.phase = Phase::Dead;
             }
             let state = match life.phase {
@@ -419,7 +421,7 @@ impl World {
             Step::Clear(name) => self.clear(&NAMES[*name..=*name]),
             Step::Hold(held) => self.change(|group| group.held = *held),
             Step::Release => self.change(|group| group.released = true),
-            // Another node gets it only when the lease here is over.
+            // Another node gets the group only after this node's lease has expired.
             Step::Lose if !self.leased => {
                 self.named.groups.remove(GROUP);
                 self.change(|_| ());
@@ -441,7 +443,7 @@ impl World {
         self.change(|_| ());
     }
 
-    /// Takes the node's orders, and holds its report to what runs.
+    /// Collects the node's orders and checks its report against the resources' actual state.
     fn look(&mut self) -> Result<(), TestCaseError> {
         while let Some(order) = self.runner.poll_output() {
             self.orders.push_back(order);
@@ -458,12 +460,12 @@ impl World {
         let mut orders = self.orders.iter();
         let starts = orders.any(|order| matches!(order, Order::Start(..)));
         prop_assert!(!starts, "it is reported stopped, and is about to start");
-        // The owner names this node again.
+        // The owner assigns the group to this node again.
         self.assign();
         self.look()
     }
 
-    /// Nothing fails any more, and people want all of it.
+    /// Ends all faults, enables all resources, and runs until the state is stable.
     fn heal(&mut self) -> Result<(), TestCaseError> {
         self.get_lease();
         if !self.named.groups.contains_key(GROUP) {

@@ -1,4 +1,5 @@
-//! Which disk a node takes for the quorum disk. What went wrong in whole clusters that the simulator plays is told here step by step.
+//! Tests of which disk a node treats as the quorum disk. They reproduce, step by step, bugs found
+//! in simulations of whole clusters.
 
 use quorum_core::Instant;
 use quorum_core::change::{Change, Verb};
@@ -16,7 +17,7 @@ fn place(wwid: &str) -> DiskPlace {
     DiskPlace::new(wwid.into(), format!("/dev/{wwid}"), None)
 }
 
-/// The same with one more change.
+/// Returns `before` with one more change applied.
 fn changed(before: &Database, effects: Vec<Effect>) -> Database {
     let previous = before.position();
     let mut database = before.clone();
@@ -43,7 +44,7 @@ fn changed(before: &Database, effects: Vec<Effect>) -> Database {
     database
 }
 
-/// What this would change there.
+/// Returns the effects that `verb` would have on `database`.
 fn judged(database: &Database, verb: Verb) -> Vec<Effect> {
     let position = Position {
         epoch: Epoch(1),
@@ -54,7 +55,7 @@ fn judged(database: &Database, verb: Verb) -> Vec<Effect> {
     effects.expect("nothing is against it")
 }
 
-/// A node, and what it knows.
+/// A node and its view of the cluster.
 struct Host {
     disks: Disks,
     role: Role,
@@ -64,7 +65,7 @@ struct Host {
 }
 
 impl Host {
-    /// The cluster has come to the disk `old` once.
+    /// Creates a node of a cluster that previously moved to the disk `old`.
     fn at_old(role: Role) -> Self {
         let created = changed(&Database::new(), Vec::new());
         Self {
@@ -76,7 +77,7 @@ impl Host {
         }
     }
 
-    /// What its disks do with what it knows now.
+    /// Calls `act` with the disk state machine and the node's current view.
     fn with_sight<R>(&mut self, act: impl FnOnce(&mut Disks, &Sight<'_>) -> R) -> R {
         let cluster = Cluster::of(&self.copy).expect("it is whole");
         let sight = Sight {
@@ -102,7 +103,7 @@ impl Host {
         self.copy = changed(&self.copy, judged(&self.copy, verb));
     }
 
-    /// Somebody wants the disk `new`, and the owner contends for it.
+    /// Requests the disk `new` and lets the owner contend for it.
     fn takes_new(&mut self) {
         self.wants(Verb::WantDisk { disk: place("new") });
         assert_eq!(self.does(Input::Tick), []);
@@ -111,7 +112,7 @@ impl Host {
         assert_eq!(found, [Output::TakeNext(place("new"))]);
     }
 
-    /// The mark goes to the log, which takes it or not.
+    /// Starts writing the mark, which may or may not reach the log.
     fn writes_mark(&mut self) -> Position {
         let since = Cluster::of(&self.copy).expect("it is whole");
         let since = since.next_disk_since.expect("somebody wants it");
@@ -126,7 +127,7 @@ impl Host {
         position
     }
 
-    /// It is durable.
+    /// Writes the mark and makes it durable.
     fn has_marked(&mut self) -> Vec<Output> {
         let upto = self.writes_mark();
         self.goes_in_the_log("new");
@@ -187,7 +188,7 @@ fn a_wish_that_was_taken_back_is_not_brought_back_by_the_owner() {
     let [Output::Ask { verb, .. }] = &asks[..] else {
         panic!("it asks whether all know: {asks:?}")
     };
-    // Somebody was faster.
+    // An operator cancels the request first.
     host.wants(Verb::KeepDisk);
     assert_eq!(judged(&host.copy, verb.clone()), []);
 }
@@ -248,7 +249,7 @@ fn a_disk_without_a_log_of_the_cluster_is_nobodys_and_no_seat_names_it() {
     assert!(host.does(Input::Tick).contains(&Output::Find(place("new"))));
     let found = host.does(Input::Found(place("new"), true));
     assert_eq!(found, [Output::Use(place("new"))]);
-    // The owner has died before it has written anything there, and this node's copy cannot be used.
+    // The owner died before writing to the new disk, and this node's replica is unusable.
     let key: Key = "apps/shop".parse().expect("it is a key");
     let sound = host.copy.clone();
     host.copy.go_wrong(&key, false);
@@ -259,7 +260,7 @@ fn a_disk_without_a_log_of_the_cluster_is_nobodys_and_no_seat_names_it() {
     assert!(says.contains(&Output::Withdraw), "{says:?}");
     let goes_on = |said: &Output| matches!(said, Output::KeepSeat | Output::Open(..));
     assert!(!says.iter().any(goes_on), "{says:?}");
-    // Another node has brought it.
+    // Another node has since written the log to the new disk.
     assert_eq!(host.does(Input::Held), [Output::ClaimLog]);
     let says = host.does(opened("new", &sound));
     assert_eq!(says, [Output::KeepSeat, Output::TellHeld]);
@@ -285,7 +286,7 @@ fn a_mark_that_had_no_room_takes_nobody_anywhere() {
     host.takes_new();
     host.does(Input::NextHeld);
     let upto = host.writes_mark();
-    // The log was full. Before the mark comes again the log is read anew, for another reason.
+    // The log was full. Before the mark is retried, the log is read again for an unrelated reason.
     let log = host.copy.clone();
     let says = host.does(opened("old", &log));
     let again = |said: &Output| {

@@ -1,7 +1,8 @@
-//! What a node does with its disk: each script under `testscripts/tenancy` is one behaviour, by its name.
+//! Tests of a node's term on its disk. Each script in `testscripts/tenancy` is named after the
+//! behaviour it tests.
 //!
-//! `plan` begins. What the arbiter says moves the right to the disk along (`held` proves it, `stopped` ends it, `power-loss` has it taken
-//! again), and `right` sets it where a script needs another one.
+//! A script starts with `plan`. Arbiter events update the node's right to the disk: `held` proves
+//! it, `stopped` ends it, and `power-loss` starts a retake. `right` sets it explicitly.
 
 mod disks;
 mod moving;
@@ -52,7 +53,7 @@ fn plan(command: &Command) -> Outcome<Plan> {
     Ok(plan)
 }
 
-/// `1500` is one and a half seconds after the beginning.
+/// Parses a time given in milliseconds since the start.
 fn at(ms: &str) -> Outcome<Instant> {
     Ok(Instant::since_zero(Duration::from_millis(ms.parse()?)))
 }
@@ -83,7 +84,7 @@ impl Stage {
         Right::Proved { until }
     }
 
-    /// The same proof, for something else.
+    /// Returns the expiry of the current proof, to carry it over to another state.
     fn proved_until(&self) -> Instant {
         match self.right {
             Right::NoTerm => self.now,

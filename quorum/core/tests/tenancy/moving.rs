@@ -1,4 +1,5 @@
-//! An owner on its way to another quorum disk: what it does in its order, and what a node finds that comes after it.
+//! Tests of a move to another quorum disk: the order of the owner's steps, and the state that a
+//! successor finds.
 
 use quorum_core::tenancy::moving::{Input, Moving, Output};
 
@@ -7,7 +8,7 @@ fn done(moving: &mut Moving, input: Input) -> Vec<Output> {
     std::iter::from_fn(|| moving.poll_output()).collect()
 }
 
-/// Goes through these, and holds each to what follows from it and to whether the present disk still proves anything.
+/// Applies each input, then checks the outputs and whether proofs on the current disk still count.
 fn goes(steps: &[(Input, &[Output], bool)]) {
     let mut moving = Moving::default();
     for (step, (input, outputs, proofs_count)) in steps.iter().enumerate() {
@@ -62,14 +63,14 @@ fn a_new_disk_that_is_lost_or_not_wanted_any_more_changes_nothing() {
     ]);
 }
 
-/// What is on the two disks, and what the driver has heard of it.
+/// The state of both disks, and the driver's knowledge of it.
 #[derive(Clone, Default)]
 struct World {
     moving: Moving,
     is_held: bool,
-    /// The mark is in the log of the present disk.
+    /// Whether the mark is in the current disk's log.
     is_marked: bool,
-    /// This owner orders by the new disk.
+    /// Whether the owner has switched to the new disk.
     is_there: bool,
 }
 
@@ -85,13 +86,15 @@ impl World {
         }
     }
 
-    /// The disk of whoever comes after this owner: it begins at the present one, and follows the mark.
+    /// Returns whether a successor, which starts at the current disk and follows the mark, ends up
+    /// on the new disk.
     fn successor_goes(&self) -> bool {
         self.is_marked
     }
 }
 
-/// Every order of what may happen, to a depth at which all stages have come twice. The owner may die behind each step.
+/// Explores every input sequence, deep enough to reach each stage twice. The owner may die after
+/// any step.
 #[test]
 fn wherever_the_owner_dies_one_disk_counts() {
     let inputs = [
@@ -112,7 +115,7 @@ fn wherever_the_owner_dies_one_disk_counts() {
         let mut next = Vec::new();
         for world in &worlds {
             for input in inputs {
-                // A mark that was written is there, or is not.
+                // A written mark may or may not reach the disk.
                 let arrivals: &[bool] = if input == Input::Written {
                     &[false, true]
                 } else {
@@ -122,7 +125,7 @@ fn wherever_the_owner_dies_one_disk_counts() {
                     let mut world = world.clone();
                     world.is_marked |= arrives;
                     let marked = world.is_marked;
-                    // What is acknowledged or read is true.
+                    // Acknowledgements and reads always match the disk.
                     if input == Input::Durable && !marked {
                         continue;
                     }

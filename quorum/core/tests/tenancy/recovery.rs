@@ -1,4 +1,4 @@
-//! Which quorum disk counts after a cluster was begun anew.
+//! Tests of which quorum disk is authoritative after a cluster recovery.
 
 use quorum_core::database::{Database, Effect, Transaction, Value, What};
 use quorum_core::ids::{ClusterId, DiskSince, Epoch, NodeNumber, Position};
@@ -41,7 +41,7 @@ fn the_last_recovery_counts_whatever_the_copy_and_the_clock_say() {
             place: 3,
         },
     };
-    // Its copy is older than that of the others, and its clock is behind.
+    // The recovering node has an older replica than the others, and its clock is behind.
     let before = DiskSince {
         position: Position::START,
         ..moved

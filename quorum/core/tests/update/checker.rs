@@ -1,11 +1,9 @@
-//! What must hold after every step of every history.
+//! Invariants checked after every step of every history.
 //!
-//! | | |
-//! |---|---|
-//! | one order | every copy is what the log said at its position |
-//! | nothing lost | what a client was told is in the log of every later owner |
-//! | nothing twice | a request is in the log once, and is answered the same each time |
-//! | nothing back | a copy never goes back while its node runs |
+//! * Single order: every replica matches the log at its position.
+//! * No loss: every result acknowledged to a client is in the log of every later owner.
+//! * No duplicates: a request is logged once and always gets the same reply.
+//! * No rollback: a replica never moves backwards while its node is running.
 
 use super::world::World;
 use quorum_core::database::{Database, What};
@@ -15,28 +13,28 @@ use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub(crate) struct Checker {
-    /// Everything that the log has held, whatever its checkpoints replaced.
+    /// All records of the log, including those replaced by checkpoints.
     log: Vec<Record>,
-    /// The log as a database, and its digest behind each record.
+    /// The replayed log. `digests` holds its digest after each record.
     truth: Database,
     digests: BTreeMap<Position, u64>,
-    /// What the disk lost, and nobody has brought back.
+    /// The records that the disk lost and no node has restored.
     lost: Vec<(Position, u64)>,
     answers: BTreeMap<String, Reply>,
     at: BTreeMap<NodeNumber, Position>,
     seen: Position,
     wrong: Option<String>,
-    /// Somebody's memory went wrong: copies may differ from the log.
+    /// Whether a node's memory was corrupted, so that replicas may differ from the log.
     stopped: bool,
 }
 
 impl Checker {
-    /// The newest position that any client can have seen.
+    /// Returns the newest position that any client may have seen.
     pub(crate) const fn seen(&self) -> Position {
         self.seen
     }
 
-    /// The log has this record.
+    /// Notes that `record` is durable in the log.
     pub(crate) fn durable(&mut self, record: &Record) {
         if let Err(why) = self.truth.follow(record.transaction()) {
             self.blame(format!("the log has two orders: {why}"));
@@ -54,7 +52,8 @@ impl Checker {
         self.lost.retain(|lost| *lost != there);
     }
 
-    /// The disk has lost its last record. What was told about it is the disk's word, and broken by the disk.
+    /// Notes that the disk lost its last record. Replies about that record are excused, because the
+    /// disk broke its own guarantee.
     pub(crate) fn lost(&mut self, position: Position) {
         self.log.pop();
         let digest = self.digests.remove(&position).unwrap_or_default();
@@ -74,7 +73,8 @@ impl Checker {
         self.seen = self.seen.min(self.truth.position());
     }
 
-    /// Somebody has put an older disk in the place of this one. Its copies tell of what is not there.
+    /// Notes that the disk was rolled back to an older image, so that replicas hold records that it
+    /// lacks.
     pub(crate) fn was_put_back(&mut self, log: Database) {
         let upto = log.position();
         let lost = self.log.extract_if(.., |record| record.position() > upto);
@@ -87,13 +87,13 @@ impl Checker {
         (self.truth, self.seen) = (log, upto);
     }
 
-    /// The log goes on from a copy that was ahead of it.
+    /// Notes that the log continues from a replica that was ahead of it.
     pub(crate) fn goes_on_from(&mut self, copy: Database) {
         self.digests.insert(copy.position(), copy.digest());
         self.truth = copy;
     }
 
-    /// This node's copy may be older from now on.
+    /// Forgets the node's position, which allows its replica to move backwards.
     pub(crate) fn forget(&mut self, node: NodeNumber) {
         self.at.remove(&node);
     }
@@ -145,7 +145,7 @@ impl Checker {
     }
 }
 
-/// Everything, now.
+/// Checks all invariants against the current state.
 pub(crate) fn check(world: &mut World) -> Result<(), String> {
     if let Some(wrong) = world.checker.wrong.take() {
         return Err(wrong);

@@ -1,13 +1,14 @@
-//! Small images of everything that is stored or sent: they open in this program and in every later one.
+//! Small golden images of every stored or transmitted format, which this and all later versions
+//! must decode.
 //!
-//! An image is never made anew. Who changes a format adds one beside it.
+//! Never regenerate an image. When a format changes, add a new one.
 
 use quorum_core::database::{Database, Transaction, What};
 use quorum_core::ids::{Epoch, NodeNumber, Position};
 use quorum_core::update::{Copy, Parcel, Record};
 use std::path::Path;
 
-/// The bytes of an image; the first time, those of `make`.
+/// Reads a golden image. With `UPDATE_GOLDENFILES`, a missing image is first created by `make`.
 fn image(name: &str, make: impl FnOnce() -> Vec<u8>) -> Vec<u8> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/update/images")

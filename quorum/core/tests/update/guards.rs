@@ -1,4 +1,4 @@
-//! Every guard, switched off: which script notices.
+//! Checks that a script detects each disabled guard.
 
 use super::script::Script;
 use quorum_core::update::{Guard, Guards};
@@ -53,7 +53,7 @@ const fn witness(guard: Guard) -> &'static str {
     }
 }
 
-/// What comes out of the script with these guards; nothing when a machine stopped with its reason.
+/// Runs the script with `guards` and returns its output, or `None` if it fails or a machine panics.
 fn outcome(guards: Guards, text: &str) -> Option<String> {
     let run = || goldenscript::generate(&mut Script::with(guards), text).ok();
     catch_unwind(AssertUnwindSafe(run)).ok().flatten()

@@ -1,6 +1,8 @@
-//! Random histories of three nodes, each from one number: deaths, older files, writes of unknown result, full logs, records
-//! that the disk loses, and parcels that come late, twice or never. The checker looks after every step. In the end all is
-//! healed, and then all copies are equal and every request has its answer.
+//! Seeded random histories of three nodes, with crashes, stale files, writes with unknown outcome,
+//! full logs, records lost by the disk, and late, duplicated or lost messages.
+//!
+//! The checker runs after every step. Finally all faults are repaired, after which all replicas
+//! must be equal and every request must have a reply.
 
 use super::checker;
 use super::world::{Fate, Role, Wish, World};
@@ -30,10 +32,11 @@ impl Random {
 }
 
 const REQUESTS: usize = 9;
-/// How long a clean round proves an owner. Nobody takes the disk before that is over.
+/// How long a clean round proves ownership. No other node takes the disk within this time.
 const PROOF: Duration = Duration::from_secs(1);
 
-/// Every third request is done only with the one before it, and every fourth only without.
+/// Builds a request. Every third one succeeds only if its predecessor was applied, and every fourth
+/// only if it was not.
 fn wish(request: usize) -> Wish {
     let key = |n: usize| format!("k{n}");
     Wish {
@@ -52,7 +55,8 @@ fn take(world: &mut World, node: NodeNumber) -> Result<(), String> {
     world.claim(node)
 }
 
-/// The claim of the log counts owners: no two of them give their epochs one number, whatever the disk has lost.
+/// Starts an epoch above the log's claim count, so that two owners never use the same epoch number,
+/// even if the disk loses records.
 fn begin(world: &mut World, node: NodeNumber) -> Result<(), String> {
     world.begin(node, world.disk.claim, Duration::ZERO)
 }
@@ -71,7 +75,7 @@ fn step(world: &mut World, random: &mut Random, lies: bool) -> Result<(), String
             _ => world.write(node, Fate::Durable),
         },
         8..=13 if !world.sent.is_empty() => {
-            // One of the last, seen or not.
+            // Pick a recent message, whether or not it was already delivered.
             let back = random.below(world.sent.len().min(12));
             world.arrive(world.sent.len() - 1 - back);
         }
@@ -99,7 +103,7 @@ fn step(world: &mut World, random: &mut Random, lies: bool) -> Result<(), String
     Ok(())
 }
 
-/// Everybody is up, the network works, one node takes the disk, and every request is made again.
+/// Starts all nodes, repairs the network, lets one node take the disk, and retries every request.
 fn heal(world: &mut World, random: &mut Random) -> Result<(), String> {
     world.disk.room = None;
     for number in 1..=3 {

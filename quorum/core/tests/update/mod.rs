@@ -1,4 +1,5 @@
-//! One log, one order: a script for every behaviour, the guards, each switched off, random histories, and the formats.
+//! Tests of change ordering and replication: one script per behaviour, a run with each guard
+//! disabled, random histories, and format compatibility.
 
 mod checker;
 mod formats;

@@ -1,30 +1,39 @@
-//! The scripts under `testscripts/update`: each is one behaviour, by its name. Three nodes `a`, `b` and `c` and their disk.
+//! Runs the scripts in `testscripts/update` on three nodes, `a`, `b` and `c`, and their disk. Each
+//! script is named after the behaviour it tests.
 //!
 //! ```text
-//! cluster                a takes the disk and begins the first epoch; b and c have it all
-//! take b                 b claims the disk, hears the others, and begins its epoch, all unseen
-//! claim b    begin b [seen=EPOCH] [wait=D]      the same by hand
-//! ask a ID set KEY VALUE | delete KEY | nothing | fill N   [with=KEY] [without=KEY] [content=N] [everywhere]
-//!                        a request; the same ID is the same request. fill: N values of 1000 bytes below fill/
-//! id ID                  the client makes this id now, and asks later
-//! order a KEY VALUE [times=N]    a change of the cluster's own; the value N times as long
-//! many a N               N of them, all durable
-//! write a [landed|void|unheard]  its frame becomes durable; or its write fails, and it is there or not; or it is there, and
-//!                        the owner has not heard of it yet
-//! withdraw b             b gives the disk up
-//! deliver                all that is on its way arrives, in order, until nothing is
-//! mail                   all that was ever sent, by number
-//! arrive N               that one comes, late or again
-//! drop                   what is on its way is lost, and the connections with it
-//! die b [older=N]        with a file that is N changes older than its memory;  start b
-//! prove a                a clean round;   pass D
-//! lease b D              b may answer with something older for so long
-//! lose                   the disk loses its last record;   room N [tight]   so many records fit; tight: checkpoints do not help
-//! keep-disk    put-back  somebody copies the disk; that copy takes its place
-//! checkpoint a           the log wants one;   empty c   everything on that node is gone
-//! seen a EPOCH           it hears that somebody has seen this epoch
-//! wrong a KEY [noticed]  its memory goes wrong there; noticed: so does its digest
-//! spoil c KEY            the same for a member, noticed
+//! cluster            a takes the disk and starts the first epoch; b and c catch up
+//! take b             b claims the disk, collects reports and starts its epoch, quietly
+//! claim b    begin b [seen=EPOCH] [wait=D]      the same, step by step
+//! ask a ID set KEY VALUE | delete KEY | nothing | fill N
+//!          [with=KEY] [without=KEY] [content=N] [everywhere]
+//!                    sends a request; reusing an ID retries it;
+//!                    `fill` writes N values of 1000 bytes below fill/
+//! id ID              creates a request ID now, for later use
+//! order a KEY VALUE [times=N]    a change by the cluster itself, with VALUE repeated N times
+//! many a N           N such changes, all durable
+//! write a [landed|void|unheard]
+//!                    a's frame becomes durable; or the write fails and the frame is on the
+//!                    disk (landed) or not (void); or it is on the disk but not yet confirmed
+//! withdraw b         b gives up the disk
+//! deliver            delivers messages in order until none is in flight
+//! mail               lists all messages ever sent, by number
+//! arrive N           delivers message N, late or again
+//! drop               drops all messages in flight, and the connections
+//! die b [older=N]    b crashes with a file that is N changes behind its memory
+//! start b            b starts again
+//! prove a            a completes a clean round
+//! pass D             advances time
+//! lease b D          b may serve older state for D
+//! lose               the disk loses its last record
+//! room N [tight]     N more records fit; with `tight`, checkpoints free no space
+//! keep-disk          saves an image of the disk
+//! put-back           restores that image
+//! checkpoint a       the log requests a checkpoint
+//! empty c            erases all of c's state
+//! seen a EPOCH       a learns that another node has seen EPOCH
+//! wrong a KEY [noticed]    corrupts KEY in a's memory; with `noticed`, its digest too
+//! spoil c KEY        the same for a member, including the digest
 //! replay a    copies    watch b POSITION [KEY]    reached b POSITION
 //! ```
 
@@ -123,9 +132,9 @@ fn wish(words: &Words<'_>) -> Result<Wish, String> {
 }
 
 impl World {
-    /// Everything that is on its way arrives, and what that brings.
+    /// Delivers all messages in flight, and those that they trigger.
     pub(crate) fn deliver(&mut self) {
-        // More than any script brings about: then two machines answer each other for ever.
+        // No script needs this many messages, unless two machines reply to each other forever.
         for _ in 0..2000 {
             let Some(at) = self.sent.iter().position(|message| !message.came) else {
                 return;

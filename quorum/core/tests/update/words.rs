@@ -1,4 +1,4 @@
-//! Nodes, positions and outputs as the scripts write them.
+//! Parses and formats nodes, positions and outputs for the scripts.
 
 use quorum_core::ids::{NodeNumber, Position};
 use quorum_core::update::{Caller, Found, Output, Parcel, Record, Reply};

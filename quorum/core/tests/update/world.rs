@@ -1,7 +1,7 @@
-//! Three nodes, their disk and their network, with nothing in them but the machines under test.
+//! Three nodes that run only the machines under test, with their disk and network.
 //!
-//! The network keeps everything that was ever sent: each parcel may come late, twice, and in any order. The disk takes one
-//! frame at a time, refuses whoever does not own it, and may lose what it has acknowledged.
+//! The network retains every message, so each may arrive late, twice or out of order. The disk
+//! accepts one frame at a time, rejects writes from non-owners, and may lose acknowledged records.
 
 use super::checker::Checker;
 use quorum_core::Instant;
@@ -21,17 +21,19 @@ pub(crate) struct World {
     pub(crate) now: Instant,
     pub(crate) nodes: BTreeMap<NodeNumber, Node>,
     pub(crate) disk: Disk,
-    /// A copy of the disk that somebody has made.
+    /// A saved image of the disk.
     kept: Disk,
-    /// So often that has taken its place: the disk counts claims anew then, and epochs have other marks all the same.
+    /// Number of times the image was restored. A restore rewinds the disk's claim count, so this
+    /// keeps epoch marks unique.
     put_back: u64,
     pub(crate) sent: Vec<Message>,
-    /// Until when each node may answer with something older, as an owner's book says.
+    /// The time until which each node may serve older state, according to the owner's lease
+    /// records.
     pub(crate) book: Book,
     pub(crate) ids: BTreeMap<String, RequestId>,
     pub(crate) callers: Vec<String>,
     pub(crate) checker: Checker,
-    /// What happened since it was last asked for.
+    /// The trace lines that have not been printed yet.
     pub(crate) told: Vec<String>,
 }
 
@@ -44,24 +46,24 @@ pub(crate) struct Message {
 
 #[derive(Clone, Default)]
 pub(crate) struct Disk {
-    /// Counts owners: a write of an earlier one is refused.
+    /// Number of claims so far. Writes under an earlier claim are rejected.
     pub(crate) claim: u64,
     pub(crate) checkpoint: Option<(Position, Vec<u8>)>,
     pub(crate) records: Vec<Record>,
-    /// So many records still fit.
+    /// Number of records that still fit, or `None` for no limit.
     pub(crate) room: Option<usize>,
-    /// Checkpoints make no room.
+    /// Whether checkpoints fail to free space.
     pub(crate) tight: bool,
 }
 
 pub(crate) struct Node {
     pub(crate) role: Role,
     claim: u64,
-    /// What its log thread has to do.
+    /// The work queue of the node's log thread.
     work: VecDeque<Work>,
-    /// The log had no room for this record: everything goes away until it comes again.
+    /// The record that did not fit in the log. All appends are dropped until it is retried.
     refused: Option<Position>,
-    /// Copies that it had before, newest last: its file may be as old.
+    /// Earlier states of the replica, oldest first. The node's file may hold any of them.
     files: VecDeque<Copy>,
 }
 
@@ -78,19 +80,19 @@ pub(crate) enum Role {
     Ordering(Ordering),
 }
 
-/// What becomes of a frame that is being written.
+/// The outcome of writing a frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Fate {
     Durable,
-    /// The owner never hears of it, and it is there.
+    /// The frame reaches the disk, but the owner never gets a response.
     Landed,
-    /// The owner never hears of it, and it is not there.
+    /// The frame is lost, and the owner never gets a response.
     Void,
-    /// It is there, and the owner still waits to hear of it.
+    /// The frame reaches the disk, and the owner is still waiting for the response.
     Unheard,
 }
 
-/// What a client asks for: this key, only with or only without another.
+/// A client's change, optionally conditional on the presence or absence of another key.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Wish {
     pub(crate) effects: Vec<Effect>,
@@ -101,7 +103,7 @@ pub(crate) struct Wish {
 }
 
 impl Disk {
-    /// What a new owner reads.
+    /// Replays the log as a new owner would.
     fn replay(&self) -> Copy {
         let database = self
             .checkpoint
@@ -176,7 +178,7 @@ impl World {
         self.told.push(text);
     }
 
-    /// Everybody else tells this node where they stand, as on a new connection.
+    /// Makes all other members report their progress to `owner`, as on a new connection.
     pub(crate) fn greet(&mut self, owner: NodeNumber) {
         let members: Vec<(NodeNumber, Parcel)> = self
             .nodes
@@ -203,7 +205,8 @@ impl World {
         });
     }
 
-    /// The disk is this node's: it claims the log, replays it, and compares.
+    /// Gives the disk to a node, which claims the log, replays it, and compares it with the
+    /// replicas.
     pub(crate) fn claim(&mut self, number: NodeNumber) -> Result<(), String> {
         self.disk.claim += 1;
         let (claim, log) = (self.disk.claim, self.disk.replay());
@@ -220,7 +223,7 @@ impl World {
         Ok(())
     }
 
-    /// It begins its epoch, above what it has seen.
+    /// Makes the node start an epoch above `seen`.
     pub(crate) fn begin(
         &mut self,
         number: NodeNumber,
@@ -249,7 +252,7 @@ impl World {
         Ok(())
     }
 
-    /// The node's log thread does what it has to do, up to the end of a frame.
+    /// Runs the node's log thread to the end of a frame.
     pub(crate) fn write(&mut self, number: NodeNumber, fate: Fate) {
         let current = self.disk.claim == self.node(number).claim;
         if !current {
@@ -342,7 +345,7 @@ impl World {
         self.drain(number);
     }
 
-    /// The node is no owner any more.
+    /// Ends the node's term as owner.
     pub(crate) fn end(&mut self, number: NodeNumber, why: &str) {
         let node = self.node(number);
         node.work.clear();
@@ -379,7 +382,7 @@ impl World {
         }
     }
 
-    /// The node dies; its file is as many changes older than what it had in memory.
+    /// Crashes the node, leaving a file that is `older` changes behind its memory.
     pub(crate) fn die(&mut self, number: NodeNumber, older: usize) {
         let node = self.node(number);
         let copy = node.copy().clone();
@@ -414,7 +417,7 @@ impl World {
         }
     }
 
-    /// Whoever believes to be the owner.
+    /// Returns the nodes that consider themselves the owner.
     pub(crate) fn owners(&self) -> impl Iterator<Item = NodeNumber> {
         self.nodes.iter().filter_map(|(number, node)| {
             let owner = matches!(
@@ -425,7 +428,7 @@ impl World {
         })
     }
 
-    /// This node makes a clean round, if the disk is still its own.
+    /// Completes a clean round, if the node still holds the disk.
     pub(crate) fn prove(&mut self, number: NodeNumber, lasts: Duration) {
         if self.disk.claim != self.node(number).claim {
             return self.end(number, "another owns the disk");
@@ -476,7 +479,7 @@ impl World {
         Ok(())
     }
 
-    /// The client makes this request's id, if it has none yet.
+    /// Creates the ID of the request `name`, unless it already has one.
     pub(crate) fn make_id(&mut self, name: &str) {
         let known = self.checker.seen();
         let mut random = [0; 16];
@@ -485,7 +488,7 @@ impl World {
         self.ids.entry(name.to_owned()).or_insert(id);
     }
 
-    /// Everything on this node is gone, as after it was installed anew.
+    /// Erases all of the node's state, as a reinstallation would.
     pub(crate) fn empty(&mut self, number: NodeNumber) {
         let copy = Copy::default().with_guards(self.guards);
         let node = self.node(number);
@@ -499,7 +502,7 @@ impl World {
         self.callers[at].clone()
     }
 
-    /// This message arrives, now or once more.
+    /// Delivers the message with index `at`, possibly as a duplicate.
     pub(crate) fn arrive(&mut self, at: usize) {
         let message = &mut self.sent[at];
         message.came = true;
@@ -558,19 +561,19 @@ impl World {
         }
     }
 
-    /// The disk loses its last record, which it had acknowledged.
+    /// Makes the disk lose its last acknowledged record.
     pub(crate) fn lose(&mut self) -> Option<Position> {
         let lost = self.disk.records.pop()?.position();
         self.checker.lost(lost);
         Some(lost)
     }
 
-    /// Somebody copies the disk.
+    /// Saves an image of the disk.
     pub(crate) fn keep_disk(&mut self) {
         self.kept = self.disk.clone();
     }
 
-    /// Somebody puts that copy in the place of the disk.
+    /// Restores the saved image of the disk.
     pub(crate) fn put_back(&mut self) {
         self.disk = self.kept.clone();
         self.put_back += 1;
@@ -578,7 +581,7 @@ impl World {
         self.checker.was_put_back(database);
     }
 
-    /// The log is read again for an owner that wants to know what it gives.
+    /// Replays the log again for an owner that requested it.
     pub(crate) fn replay(&mut self, number: NodeNumber) {
         let log = self.disk.replay();
         if let Role::Ordering(ordering) = &mut self.node(number).role {
@@ -587,7 +590,7 @@ impl World {
         self.drain(number);
     }
 
-    /// Carries out what the owner's machine asks for.
+    /// Executes the outputs of the owner's state machine.
     pub(crate) fn drain(&mut self, number: NodeNumber) {
         loop {
             let output = match &mut self.node(number).role {

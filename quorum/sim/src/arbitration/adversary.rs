@@ -1,8 +1,8 @@
-//! What is done to a world, drawn from its seed: to nodes, to paths, to the disk.
+//! Injects seeded random faults into a world's nodes, paths and disk.
 //!
-//! One half of what happens happens to whoever owns the disk, for that is where it matters. Now and then the
-//! owner is *spared* for a spell, and all the rest suffers: that is how it is seen that a live owner keeps the
-//! disk whatever its challengers do.
+//! Half of the faults target the disk's owner, where they matter most. Occasionally the owner is
+//! *spared* for a while and only the other nodes are hit, to show that a live owner keeps the disk
+//! whatever its challengers do.
 
 use crate::arbitration::faults::{Fault, FaultKind};
 use crate::arbitration::node::{Ambush, Belief};
@@ -24,14 +24,14 @@ pub struct Adversary {
     strangers: u32,
 }
 
-/// How many of the acts are scenes, in a world of a shape: in a thousand.
+/// Share of actions that are scripted scenes in a world with a specific shape, per thousand.
 const SCENES: u64 = 400;
 
-/// How many strangers there are at most.
+/// Maximum number of foreign initiators.
 pub const STRANGERS: u32 = 2;
 
 impl Adversary {
-    /// The adversary of this plan.
+    /// Creates the adversary for `plan`.
     #[must_use]
     pub const fn new(plan: &Plan) -> Self {
         Self {
@@ -41,9 +41,9 @@ impl Adversary {
         }
     }
 
-    /// How long until the next act.
+    /// Returns the delay until the next action.
     pub fn pause(&mut self, world: &World, plan: &Plan) -> Duration {
-        // A win and the settle time are short, and much may go wrong in them.
+        // Aim at the win and the settle time, which are short but error-prone.
         let young = world.nodes().iter().any(|node| node.belief == Belief::Held);
         if young && self.rng.chance(300) {
             return plan
@@ -54,7 +54,7 @@ impl Adversary {
         plan.act_every.mul_f64(self.rng.below(2000) as f64 / 1000.0)
     }
 
-    /// Something happens.
+    /// Performs one random action.
     pub fn act(&mut self, world: &mut World, plan: &Plan) {
         self.wake_the_dead(world, plan);
         self.spare(world, plan);
@@ -133,7 +133,7 @@ impl Adversary {
     }
 
     fn span(&mut self, of: Duration, most_per_mille: u64) -> Duration {
-        // As often short as long.
+        // Short and long durations are equally likely.
         let most = if self.rng.chance(500) {
             most_per_mille
         } else {
@@ -142,7 +142,7 @@ impl Adversary {
         of.mul_f64(self.rng.below(most) as f64 / 1000.0)
     }
 
-    /// The dead and those that have stopped are born again, sooner or later.
+    /// Randomly restarts dead and stopped nodes, so that each eventually returns.
     fn wake_the_dead(&mut self, world: &mut World, plan: &Plan) {
         let down: Vec<u8> = world
             .nodes()
@@ -173,7 +173,7 @@ impl Adversary {
             node.config.policy.accept_no_aptpl = plan.lacks_aptpl() && !strict;
         }
         if single_try && self.rng.chance(300) {
-            // Its path goes just when it has looked.
+            // The node's path fails right after its first read of the disk's state.
             if let Some(node) = world.node(number) {
                 node.faults.push(("REGISTER".into(), Fault::NoPath));
             }
@@ -194,7 +194,7 @@ impl Adversary {
         }
     }
 
-    /// Stages that last for one command only are met by what happens right behind that command.
+    /// Schedules a fault directly after a command, to hit stages that last for only one command.
     fn ambush(&mut self, world: &mut World, victim: u8, plan: &Plan) {
         const VERBS: [&str; 10] = [
             "REPORT",
@@ -251,7 +251,7 @@ impl Adversary {
         }
     }
 
-    /// The owner is spared for a spell, or not any more.
+    /// Starts or ends a period in which the owner is spared.
     fn spare(&mut self, world: &mut World, plan: &Plan) {
         if world.now() < self.spared_until {
             return;
@@ -270,7 +270,7 @@ impl Adversary {
         }
     }
 
-    /// Whom it happens to.
+    /// Picks the target node of the next fault.
     fn victim(&mut self, world: &World) -> u8 {
         let owner = world.believers().map(|node| node.number).next();
         if let Some(owner) = owner
@@ -297,7 +297,7 @@ fn count(world: &mut World, kind: FaultKind, node: u8) {
     world.befell(kind, node);
 }
 
-/// A key of no arbiter of ours.
+/// Returns a key that none of our arbiters would use.
 fn foreign_key(number: u32) -> Option<Key> {
     Key::new(u64::from(number) + 0xf00d_0000)
 }

@@ -1,5 +1,5 @@
-//! What happened in a world, counted: so that a claim is about things that happened, and not about seconds
-//! in which nothing did.
+//! Simulation statistics, so that coverage is measured in events rather than in possibly idle
+//! seconds.
 
 use crate::arbitration::checkers::Excuse;
 use crate::arbitration::faults::FaultKind;
@@ -9,20 +9,20 @@ use std::time::Duration;
 
 const STAGES: usize = Stage::ALL.len();
 
-/// Counted.
+/// The counters of one or more worlds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Counts {
-    /// How much time passed in the worlds.
+    /// Total simulated time.
     pub simulated: Duration,
-    /// Events of the worlds: inputs to machines, effects at disks, steps of writes.
+    /// Number of world events: machine inputs, effects on disks, and steps of writes.
     pub events: u64,
-    /// Inputs to machines.
+    /// Number of machine inputs.
     pub inputs: u64,
-    /// Terms: `Held`.
+    /// Number of terms, counted by `Held` events.
     pub terms: u64,
-    /// `Owner`.
+    /// Number of `Owner` events.
     pub owners: u64,
-    /// `Owner`, and the one before was another node.
+    /// Number of `Owner` events for which the previous owner was another node.
     pub changes: u64,
     /// Data writes that reached the medium.
     pub writes: u64,
@@ -30,38 +30,40 @@ pub struct Counts {
     pub acknowledged: u64,
     /// Writes of a deposed node that reached the medium because the disk was open.
     pub exposed: u64,
-    /// The same, in persistent mode with APTPL and without an operator's CLEAR: never.
+    /// Exposed writes in persistent mode with APTPL and no operator CLEAR. Must be zero.
     pub exposed_with_aptpl: u64,
-    /// Of the acknowledged, those that are records of the shipped log.
+    /// Acknowledged writes that were records of the real log.
     pub acknowledged_in_logs: u64,
-    /// Writes of the shipped log that reached the medium after their host had given them up.
+    /// Writes of the real log that reached the medium after their host had abandoned them.
     pub late_log_writes: u64,
-    /// Shipped logs of which nothing was claimed any more, because an owner of before had written.
+    /// Real logs that were no longer checked because an earlier owner had written to them.
     pub logs_exposed: u64,
-    /// Writes of a deposed node that a late REGISTER of its own let in, over one of several paths.
+    /// Writes of a deposed multipath node that were admitted because of its own late REGISTER.
     pub let_in: u64,
-    /// SCSI-2: owners that reserved the disk again after their term was over, because a reset had opened it.
+    /// SCSI-2: owners that reserved the disk again after their term was over, because a reset had
+    /// opened it.
     pub revived: u64,
-    /// Acknowledged records that were written through an open disk after the next owner had read the log.
+    /// Acknowledged records that were written through an open disk after the next owner had read
+    /// the log.
     pub acknowledged_exposed: u64,
-    /// The longest time that a disk was open under a live owner in good times.
+    /// The longest time that a disk was open under a healthy owner.
     pub open_longest: Duration,
-    /// From healing to `Owner`, the longest.
+    /// The longest time from the end of faults to `Owner`.
     pub healed_longest: Duration,
-    /// The smallest part of the solver's bound that was left, in per mille.
+    /// The smallest unused share of the solver's time limit, per thousand.
     pub healed_room_per_mille: u64,
-    /// How often an owner was told that its host had stood still.
+    /// Number of host stalls reported to owners.
     pub stalls: u64,
-    /// Worlds that healed.
+    /// Number of worlds that recovered after their faults ended.
     pub healed: u64,
-    /// How often a live owner was challenged and kept the disk: rounds that removed somebody.
+    /// Number of successful defences: rounds in which a live owner removed a challenger.
     pub defences: u64,
     faults: [u64; FaultKind::ALL.len()],
     transitions: [[u64; STAGES]; STAGES],
     transitions_spc2: [[u64; STAGES]; STAGES],
     guards: [u64; Guard::ALL.len()],
     excuses: [u64; Excuse::ALL.len()],
-    /// Inputs for which it was tried what each guard changes.
+    /// Number of inputs on which the effect of each guard was tested.
     pub guard_trials: u64,
 }
 
@@ -101,12 +103,12 @@ impl Default for Counts {
 }
 
 impl Counts {
-    /// One more fault of this kind.
+    /// Counts a fault.
     pub(crate) fn fault(&mut self, kind: FaultKind) {
         self.faults[kind as usize] += 1;
     }
 
-    /// A machine went from one stage to another.
+    /// Counts a machine's transition between two stages.
     pub(crate) fn transition(&mut self, mode: Mode, from: Stage, to: Stage) {
         let table = match mode {
             Mode::Persistent => &mut self.transitions,
@@ -115,44 +117,44 @@ impl Counts {
         table[from as usize][to as usize] += 1;
     }
 
-    /// Without this guard the machine would have done something else.
+    /// Counts an input for which `guard` changed the machine's behaviour.
     pub(crate) fn guard(&mut self, guard: Guard) {
         self.guards[guard as usize] += 1;
     }
 
-    /// A checker has accepted an exception to its property.
+    /// Counts an exception that a checker accepted.
     pub(crate) fn excuse(&mut self, excuse: Excuse) {
         self.excuses[excuse as usize] += 1;
     }
 
-    /// How often the checkers accepted each exception, including those that never applied.
+    /// Returns how often the checkers accepted each exception, including zero counts.
     #[must_use]
     pub fn excuses(&self) -> BTreeMap<&'static str, u64> {
         let count = |excuse: Excuse| (excuse.name(), self.excuses[excuse as usize]);
         Excuse::ALL.map(count).into()
     }
 
-    /// How many faults there were.
+    /// Returns the total number of faults.
     #[must_use]
     pub fn all_faults(&self) -> u64 {
         self.faults.iter().sum()
     }
 
-    /// How many of each kind.
+    /// Returns the number of faults of each kind.
     #[must_use]
     pub fn faults(&self) -> BTreeMap<FaultKind, u64> {
         let count = |kind: &FaultKind| (*kind, self.faults[*kind as usize]);
         FaultKind::ALL.iter().map(count).collect()
     }
 
-    /// How often each guard changed what a machine did, among the trials.
+    /// Returns how many trials each guard affected.
     #[must_use]
     pub fn guards(&self) -> BTreeMap<Guard, u64> {
         let count = |guard: &Guard| (*guard, self.guards[*guard as usize]);
         Guard::ALL.iter().map(count).collect()
     }
 
-    /// The transitions that were taken.
+    /// Returns the transitions that were taken, with their counts.
     #[must_use]
     pub fn transitions(&self, mode: Mode) -> BTreeMap<(Stage, Stage), u64> {
         let table = match mode {
@@ -171,7 +173,7 @@ impl Counts {
         taken
     }
 
-    /// Adds what was counted elsewhere.
+    /// Merges `other` into these counters.
     pub fn add(&mut self, other: &Self) {
         self.simulated += other.simulated;
         self.events += other.events;

@@ -1,9 +1,9 @@
-//! The disk of a world: `scsi::logical_unit`, the rule book, reached as a real one is, by CDBs through
-//! `scsi::reservations::over_device`. Whose behaviour it has (`standard`, `lio`, `tgt`, `hostile`) and what
-//! it is to lack is said at the beginning.
+//! The simulated disk: the reference model `scsi::logical_unit`, accessed like a real disk with
+//! CDBs through `scsi::reservations::over_device`. Its behaviour (`standard`, `lio`, `tgt`,
+//! `hostile`) and missing features are set at creation.
 //!
-//! Data writes come in two steps, as they do in a real disk: *accepted* into the task set, where access is
-//! checked, and later on the *medium*, which no check stands before.
+//! As on a real disk, a data write takes two steps. It is *accepted* into the task set, where
+//! access is checked, and later reaches the *medium* without another check.
 
 use scsi::logical_unit::{
     Accepted, Behaviour, Config, Nexus as UnitNexus, Shared, SharedDevice, Tag,
@@ -37,44 +37,45 @@ pub struct Disk {
     behaviour: Behaviour,
     ways: BTreeMap<Nexus, OverDevice<SharedDevice>>,
     lacks: Lacks,
-    /// Writes that are accepted, by their token.
+    /// The accepted writes, by token.
     queued: BTreeMap<u64, Tag>,
 }
 
-/// What this disk, or the way to it, is to be without.
+/// Features that the disk or its transport lacks.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Lacks {
-    /// It forgets registrations when it loses power.
+    /// Registrations do not survive a power loss.
     pub aptpl: bool,
     /// LUN RESET cannot be sent.
     pub reset: bool,
     /// CLEAR TASK SET cannot be sent.
     pub clear_task_set: bool,
-    /// No attention is ever seen.
+    /// Unit attentions never reach the node.
     pub attentions: bool,
-    /// PREEMPT AND ABORT is not there.
+    /// PREEMPT AND ABORT is unsupported.
     pub abort: bool,
 }
 
-/// What became of a write that arrived.
+/// The disk's response to an arriving write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Admission {
-    /// It waits in the task set.
+    /// The write is queued in the task set.
     Accepted {
-        /// It was repeated for attentions.
+        /// Whether unit attentions caused a retry.
         met_attentions: bool,
     },
-    /// It was not accepted.
+    /// The write was rejected.
     Refused,
 }
 
-/// A real host repeats a write that met an attention; as often as the unit can have some waiting.
+/// Maximum attempts per write. A real host retries after a unit attention, and this covers as many
+/// as the unit can queue.
 const WRITE_TRIES: usize = 8;
-/// The unit answers at once.
+/// Never reached, because the unit responds immediately.
 const BOUND: Duration = Duration::from_secs(1);
 
 impl Disk {
-    /// A disk of this behaviour; `hostile` draws its whims from the seed.
+    /// Creates a disk. `seed` drives the random misbehaviour of `hostile`.
     pub fn new(behaviour: Behaviour, seed: u64, lacks: Lacks) -> Self {
         let config = Config {
             behaviour,
@@ -90,12 +91,12 @@ impl Disk {
         }
     }
 
-    /// A disk as the standards have it.
+    /// Creates a disk that conforms to the standards.
     pub fn standard() -> Self {
         Self::new(Behaviour::Standard, 0, Lacks::default())
     }
 
-    /// From now on it meets attentions.
+    /// Logs a nexus in, so that it receives future unit attentions.
     pub fn log_in(&mut self, nexus: Nexus) {
         let way = OverDevice::new(self.unit.device(nexus.of_unit()));
         if let std::collections::btree_map::Entry::Vacant(vacant) = self.ways.entry(nexus) {
@@ -104,73 +105,73 @@ impl Disk {
         }
     }
 
-    /// The session ends and comes back: what it had queued is thrown away, an SPC-2 reservation ends.
+    /// Drops and restores a session, which discards its queued commands and its SPC-2 reservation.
     pub fn log_in_again(&mut self, nexus: Nexus) {
         self.unit.with(|unit, _| unit.nexus_loss(&nexus.of_unit()));
     }
 
-    /// Others on the host eat the attentions of a nexus.
+    /// Consumes a nexus's unit attentions, as other processes on the host would.
     pub fn eat_attentions(&mut self, nexus: Nexus) {
         self.perform(nexus, &Verb::TestUnitReady);
     }
 
-    /// The power goes and comes back.
+    /// Power-cycles the disk.
     pub fn lose_power(&mut self) {
         self.unit.power_cycle();
     }
 
-    /// Who is registered, who holds: whoever asks.
+    /// Returns the registrations and the holder, independent of any nexus.
     pub fn state(&self) -> PersistentState {
         self.unit.with(|unit, _| unit.persistent_state())
     }
 
-    /// Does nobody keep anybody out?
+    /// Returns whether the disk has no reservation.
     pub fn is_open(&self) -> bool {
         self.unit.with(|unit, _| !unit.is_reserved())
     }
 
-    /// The key that a nexus has registered.
+    /// Returns the key that `nexus` has registered.
     pub fn key_of(&self, nexus: Nexus) -> Option<Key> {
         self.unit
             .with(|unit, _| unit.registered_key(&nexus.of_unit()))
     }
 
-    /// Is this key listed while the nexus has it not any more?
+    /// Returns whether `key` is still listed although `nexus` has lost it.
     pub fn is_listed_without(&self, nexus: Nexus, key: Option<Key>) -> bool {
         self.behaviour == Behaviour::Tgt
             && key.is_some_and(|key| self.state().has_key(key))
             && self.key_of(nexus) != key
     }
 
-    /// SCSI-2: has this nexus reserved it?
+    /// Returns whether `nexus` holds the SCSI-2 reservation.
     pub fn is_reserved_by(&self, nexus: Nexus) -> bool {
         self.unit
             .with(|unit, _| unit.spc2_holder() == Some(&nexus.of_unit()))
     }
 
-    /// Does this nexus hold the persistent reservation?
+    /// Returns whether `nexus` holds the persistent reservation.
     pub fn holds(&self, nexus: Nexus) -> bool {
         self.unit
             .with(|unit, _| unit.is_persistent_holder(&nexus.of_unit()))
     }
 
-    /// Does an attention wait for this nexus?
+    /// Returns whether a unit attention is pending for `nexus`.
     pub fn has_attentions(&self, nexus: Nexus) -> bool {
         self.unit
             .with(|unit, _| !unit.attentions(&nexus.of_unit()).is_empty())
     }
 
-    /// Do registrations survive a power loss now?
+    /// Returns whether registrations would currently survive a power loss.
     pub fn keeps_through_power_loss(&self) -> bool {
         self.unit.with(|unit, _| unit.aptpl())
     }
 
-    /// Whose behaviour it has.
+    /// Returns the emulated target behaviour.
     pub const fn behaviour(&self) -> Behaviour {
         self.behaviour
     }
 
-    /// Performs a verb for this nexus, now.
+    /// Executes `verb` for `nexus` immediately.
     pub fn perform(&mut self, nexus: Nexus, verb: &Verb) -> Exchange {
         if let Some(answer) = self.lacking(verb) {
             return answer.into();
@@ -195,7 +196,7 @@ impl Disk {
         self.send(nexus, &Verb::TestUnitReady);
     }
 
-    /// The answer of a disk that does not have this.
+    /// Returns the rejection for a verb that needs a missing feature.
     fn lacking(&self, verb: &Verb) -> Option<Answer> {
         let lacking = match verb {
             Verb::Reset { .. } => self.lacks.reset,
@@ -229,19 +230,20 @@ impl Disk {
         can
     }
 
-    /// Somebody resets the logical unit.
+    /// Resets the logical unit.
     pub fn reset(&mut self) {
         self.unit.with(|unit, _| unit.reset(ResetScope::Lun));
     }
 
     // ---------------------------------------------------------------- writes
 
-    /// A write arrives. True when it is accepted. One that `eats` meets the attentions that wait and is
-    /// repeated, as the disk driver does; another is held back by its host until they are drained.
+    /// Submits a write and returns whether it was accepted. With `eats`, the write consumes pending
+    /// unit attentions and is retried, as by the kernel's disk driver. Otherwise its host holds it
+    /// back until they are drained.
     pub fn accept_write(&mut self, nexus: Nexus, token: u64, eats: bool) -> Admission {
         let lba = u32::try_from(token % 1024).expect("it is small");
         let range = BlockRange::Ten { lba, blocks: 1 };
-        // Through to the medium: what is acknowledged survives a power loss.
+        // Use FUA, so that acknowledged data survives a power loss.
         let access = Access {
             fua: true,
             ..Access::default()
@@ -270,14 +272,14 @@ impl Disk {
         Admission::Refused
     }
 
-    /// Its host has given it up and taken it back.
+    /// Aborts a write that its host has abandoned.
     pub fn forget_write(&mut self, token: u64) {
         if let Some(tag) = self.queued.remove(&token) {
             self.unit.with(|unit, _| unit.abort(tag));
         }
     }
 
-    /// An accepted write reaches the medium. False when it was aborted before.
+    /// Moves an accepted write to the medium. Returns false if the write was aborted.
     pub fn land_write(&mut self, token: u64) -> bool {
         let Some(tag) = self.queued.remove(&token) else {
             return false;

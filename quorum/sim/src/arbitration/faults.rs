@@ -1,107 +1,147 @@
-//! The fault model: what may go wrong in a simulated world, what may not, and why.
+//! The fault model: which faults are simulated, which are not, and why.
 //!
-//! **A command** is decided by a machine, leaves its host, takes effect at the disk, and is answered. It may
-//! * be lost on the way there ([`FaultKind::RequestLost`]) or on the way back ([`FaultKind::ReplyLost`]): both
-//!   look alike to the sender, at its bound;
-//! * take effect long after its sender gave it up ([`FaultKind::LateEffect`]), also while the sender is paused, dead,
-//!   or reborn;
-//! * be answered late, within its bound or after it ([`FaultKind::SlowReply`]);
-//! * stay in its host because the process was stopped between deciding and sending ([`FaultKind::Stalled`]);
-//! * fail in the transport ([`FaultKind::TransportFailed`]), or meet BUSY ([`FaultKind::Busy`]) or a path that is gone
-//!   ([`FaultKind::NoPath`]).
+//! # Simulated faults
 //!
-//! **A data write** is decided while the node believes that it owns the disk, stays in the host for any time
-//! ([`FaultKind::WriteHeldInHost`]), is accepted by the target, where access is checked, and stays in the task set for
-//! any time ([`FaultKind::WriteQueuedInTarget`]) before it lands, where nothing is checked. Both last across the loss of the
-//! disk, and across a re-registration of the nexus by somebody else's process. A host may repeat a write that
-//! met an attention ([`FaultKind::WriteRepeated`]), as the kernel's disk driver does.
+//! **A command** is issued by a machine, leaves its host, takes effect on the disk, and gets a
+//! response. It may:
+//! * be lost on the way to the disk ([`FaultKind::RequestLost`]) or back
+//!   ([`FaultKind::ReplyLost`]), both of which the sender sees as a timeout;
+//! * take effect long after it timed out ([`FaultKind::LateEffect`]), even if the sender is paused,
+//!   dead or restarted;
+//! * get a late response, before or after its timeout ([`FaultKind::SlowReply`]);
+//! * stay in its host because the process stalled between issuing and sending it
+//!   ([`FaultKind::Stalled`]);
+//! * fail in the transport ([`FaultKind::TransportFailed`]), get BUSY ([`FaultKind::Busy`]), or
+//!   find its path down ([`FaultKind::NoPath`]).
 //!
-//! **A node** is paused for any time at any instant, with its clock running ([`FaultKind::PauseRunning`]) or standing
-//! still ([`FaultKind::PauseStanding`]); its timers come late ([`FaultKind::LateTimer`]); its clock's rate is wrong by up to
-//! the drift of the times; it dies ([`FaultKind::Death`]) and is born again on the same nexus ([`FaultKind::Rebirth`]) or on
-//! another ([`FaultKind::RebirthElsewhere`]); whoever it serves goes silent ([`FaultKind::Unfed`]). Of a pause that its clocks show, and of a
-//! late timer, its machine is told before anything else ([`Input::Stalled`]), as by the driver (`world/stalls.rs`).
+//! **A data write** is issued while the node believes that it owns the disk. It may wait in the
+//! host for any time ([`FaultKind::WriteHeldInHost`]) before the target checks access and accepts
+//! it. It may then wait in the task set for any time ([`FaultKind::WriteQueuedInTarget`]) and lands
+//! without another check. Both waits can outlast the loss of the disk, and another process's
+//! re-registration of the nexus. Like the kernel's disk driver, a host may retry a write after a
+//! unit attention ([`FaultKind::WriteRepeated`]).
 //!
-//! **A path** goes and comes ([`FaultKind::PathDown`]); a session is lost and comes back, and the node is told
-//! ([`FaultKind::NexusLoss`]) or not ([`FaultKind::SilentNexusLoss`]).
+//! **A node** may pause at any instant for any time, with its clock running
+//! ([`FaultKind::PauseRunning`]) or stopped ([`FaultKind::PauseStanding`]). Its timers may fire
+//! late ([`FaultKind::LateTimer`]), and its clock may drift up to the configured limit. It may die
+//! ([`FaultKind::Death`]) and restart on the same nexus ([`FaultKind::Rebirth`]) or another
+//! ([`FaultKind::RebirthElsewhere`]). Its application may stop feeding it ([`FaultKind::Unfed`]).
+//! As with the real driver, a detectable pause or a late timer is reported to the machine before
+//! any other input ([`Input::Stalled`], `world/stalls.rs`).
 //!
-//! **The disk** is reset by a stranger ([`FaultKind::StrangerReset`]), loses power, with and without APTPL
-//! ([`FaultKind::PowerLoss`]), answers nobody for a while ([`FaultKind::Outage`]); others on a nexus eat its attentions
-//! ([`FaultKind::AttentionsEaten`]); a stranger registers ([`FaultKind::ForeignRegistration`]); an operator CLEARs
-//! ([`FaultKind::OperatorClear`]). It has the behaviour of the standards, of LIO, of tgt, or the hostile one, and may lack LUN RESET,
-//! CLEAR TASK SET or PREEMPT AND ABORT.
+//! **A path** may fail and recover ([`FaultKind::PathDown`]). A session may drop and reconnect,
+//! with notice to the node ([`FaultKind::NexusLoss`]) or without ([`FaultKind::SilentNexusLoss`]).
 //!
-//! **What an operator asks for** is not a fault but happens all the same: an owner parks or releases.
+//! **The disk** may be reset by a foreign initiator ([`FaultKind::StrangerReset`]), lose power with
+//! or without APTPL ([`FaultKind::PowerLoss`]), or stop responding for a while
+//! ([`FaultKind::Outage`]). Other users of a nexus may consume its unit attentions
+//! ([`FaultKind::AttentionsEaten`]), a foreign initiator may register
+//! ([`FaultKind::ForeignRegistration`]), and an operator may send CLEAR
+//! ([`FaultKind::OperatorClear`]). The disk follows the standard, LIO, tgt or hostile behaviour,
+//! and may lack LUN RESET, CLEAR TASK SET or PREEMPT AND ABORT.
 //!
-//! What does not happen, and why:
-//! * *A read of the state lies.* Nothing can be arbitrated on such a disk. GOOD that lies is `hostile`.
-//! * *A node acts while its clock stands.* No time would bound it; a node whose clock stood is left out of "one owner at
-//!   a time" until it has proved its ownership anew, and the disk alone fences it, which is checked.
-//! * *A paused node acts when it goes on, before its timers do.* The self-stop timer is a thread of its own, and
-//!   every write asks it first.
-//! * *Writes of an earlier process outlive its nexus's next process.* The driver promises so ([`Input::Start`]): sessions are
-//!   re-instated, which throws away what the host and the target had, or the new process waits for the end of the old
-//!   one's commands. A node that is reborn on another nexus has made no such promise for the old one.
+//! **Operator requests** to park or release the disk are not faults, but are simulated too.
 //!
-//! **What the checkers excuse**, all of it, each with the reason and the shortest trace. `O` owns, `C` challenges.
+//! # Excluded faults
 //!
-//! A live owner is not deposed ([`crate::arbitration::checkers::live_owner`]); an excuse lasts as long as a challenge can last:
-//! * *Two commands of the owner are lost, or answered late, in one challenge.* The inequalities cover one: `O` reads, lost;
-//!   reads, lost; `C`'s key has survived its wait.
-//! * *The owner is paused, its timer late beyond what the times allow, its path gone, its session lost, BUSY, unfed, or it has
-//!   just begun again.* It is not one that reaches the disk: `O` is paused; `C` registers, waits, takes.
-//! * *More keys in one round than the times cover* (told as `Crowded`): `O` removes m keys, and the one after that is in time
-//!   no more.
-//! * *Power loss, outage, CLEAR.* Everybody's registration is gone, or nobody is answered: `O` reads nobody, and is late.
-//! * *SCSI-2: more resets in one challenge than the times cover; attentions eaten, also by a late command of one's own.* Three
-//!   contenders of which one is blind to resets: `C1` resets; `C2` waits on, unaware, and reserves before `O` does again. No
-//!   protocol on SCSI-2 keeps that from happening; nobody is told `Owner` beside another all the same.
-//! * *SCSI-2: RESERVE takes effect late, or is sent by an owner whose clock stood still.* Right after another's reset it takes
-//!   the disk: `C1` resets; the late RESERVE of `C2`; `O` meets a conflict.
-//! * *The hostile disk*: it answers GOOD to what it does not do, so that nothing keeps `O` in.
-//! * *The session of the owner was lost on a target that binds registrations to sessions, without a word (tgt).* Its key stays
-//!   listed and is nobody's: every round looks clean, and a PREEMPT of that key succeeds.
+//! * *A state read returns false data.* Arbitration is impossible on such a disk. A false GOOD is
+//!   covered by `hostile`.
+//! * *A node acts while its clock is stopped.* No timeout could limit that. A node whose clock
+//!   stopped is exempt from "one owner at a time" until it proves ownership again. Only the disk
+//!   fences it, which is checked.
+//! * *A resumed node acts before its timers fire.* The self-stop timer has its own thread, and
+//!   every write checks it first.
+//! * *A process's writes survive the start of the next process on the same nexus.* The driver rules
+//!   this out ([`Input::Start`]). Either it reinstates the session, which discards the commands in
+//!   the host and the target, or it waits for the old commands to finish. A node that restarts on
+//!   another nexus gives no such guarantee for the old one.
 //!
-//! That a PREEMPT of the owner meets a conflict is no excuse any more. It was one for a challenger that registers anew in the
-//! very round that removes it, and hid an owner with two paths that sent change after change over the path that had lost
-//! its registration (script `changes_that_conflict_on_every_path_take_turns`).
+//! # Exceptions that the checkers accept
 //!
-//! No write of a deposed owner ([`crate::arbitration::checkers::deposed_writes`]); each is counted:
-//! * *Exposed*: accepted while nobody held the disk: after a reset or a nexus loss under SCSI-2, a power loss without APTPL,
-//!   CLEAR, an operator's RELEASE. `O` is paused; reset; its write arrives; `C` reserves; it lands.
-//!   Or, under SCSI-2, before the next owner has heard of its win, or behind its barrier where it is blind to resets: `C` clears the task set; reset,
-//!   eaten; the write arrives; `C` reserves; it lands. The reset may also come between `C`'s first RESERVE and its barrier.
-//! * *Revived*: an owner whose term is over, and which does not know it, reserves the open disk again. SCSI-2: `O` is paused;
-//!   `C` wins; another resets; `O` goes on and reserves before `C` does, or before `C`, paused, is told of its win.
-//!   Persistent mode: only after CLEAR or a power loss without APTPL, by an owner whose clock stood still: it re-takes, perhaps by a RESERVE that
-//!   takes effect when it has stopped, what it has under way lands, and then it reads another's epoch and gives back.
-//! * *A late RESERVE of a nexus lets in what that nexus has under way (SCSI-2)*: nobody knows of it any more.
-//! * *Under way at a power loss without APTPL*: whoever registers again lets in what it has under way.
-//! * *Let in*: persistent mode with several paths, whose type admits every registrant: a REGISTER that was given up takes effect
-//!   after its sender, owner by another REGISTER since, was deposed, and lets in a write that is in its host still:
-//!   `O` REGISTER 1, no answer; REGISTER 2, GOOD; takes, writes, is paused; `C` takes; REGISTER 1 takes effect; the write is
-//!   accepted. **Not mended**: no command of the machine undoes one that is under way. It takes a driver that ends the
-//!   sessions of a node that has lost the disk, as `qctl` does by ending; in this world the process lives on. So does one
-//!   whose clock stood still: what it decides on behind the late REGISTER is let in too, until it has read that it is deposed.
-//! * *Unbarred*: the win had no barrier that covers every earlier owner (only the settle time, or PREEMPT AND ABORT of one
-//!   holder where no reset can be sent), and said so.
-//! * *The hostile disk*: its ABORT does not abort.
+//! This is the complete list, with the reason and the shortest trace for each. `O` is the owner and
+//! `C` is a challenger.
 //!
-//! One owner ([`crate::arbitration::checkers::one_owner`]):
-//! * *A node whose clock stood still, until it has proved its ownership by a read that was sent since*; where it may have come
-//!   back through an open disk, until the end of its term: it cannot know that time has passed. `O`'s guest is stopped, clock
-//!   and all; `C` takes and is `Owner`; `O` goes on, and believes for what was left of its proof.
-//! * *A win that is told when it is over*: the answer waited in a process that stood still, and another has held the disk since.
+//! A live owner is not deposed ([`crate::arbitration::checkers::live_owner`]). Each exception lasts
+//! for the maximum duration of a challenge:
+//! * *Two of the owner's commands are lost or late in one challenge.* The inequalities cover only
+//!   one: `O` loses two reads, and `C`'s key survives the wait.
+//! * *The owner is paused, has a timer later than allowed, loses its path or session, gets BUSY, is
+//!   not fed, or has just restarted.* Such an owner does not count as reaching the disk: `O` is
+//!   paused; `C` registers, waits and takes the disk.
+//! * *A round finds more keys than the timings cover* (reported as `Crowded`): `O` removes m keys,
+//!   but removes the next one too late.
+//! * *Power loss, outage or CLEAR.* All registrations are gone, or the disk responds to no node:
+//!   `O` reads no keys and reacts too late.
+//! * *SCSI-2: a challenge has more resets than the timings cover, or unit attentions are consumed,
+//!   possibly by the node's own late command.* With three contenders, one of which misses resets:
+//!   `C1` resets; `C2` keeps waiting, unaware, and reserves before `O` can reserve again. No SCSI-2
+//!   protocol can prevent this, but two nodes are still never `Owner` at once.
+//! * *SCSI-2: a RESERVE takes effect late, or comes from an owner whose clock stopped.* It takes
+//!   the disk right after another node's reset: `C1` resets; `C2`'s late RESERVE takes effect; `O`
+//!   gets a conflict.
+//! * *The disk is hostile.* It returns GOOD for commands that it ignores, so nothing protects `O`.
+//! * *The owner's session is silently lost on a target that binds registrations to sessions (tgt).*
+//!   The key stays listed but belongs to no nexus, so every round looks clean and a PREEMPT of the
+//!   key succeeds.
 //!
-//! The own key ([`crate::arbitration::checkers::own_key`]): an owner with whom all is not well, as above, may lose it; one that was told
-//! to give the disk back takes it away itself.
+//! A conflict on the owner's PREEMPT is no longer an exception. It was meant for a challenger that
+//! re-registers during the round that removes it. However, it hid a bug in which an owner with two
+//! paths kept sending changes over the path that had lost its registration (script
+//! `changes_that_conflict_on_every_path_take_turns`).
 //!
-//! Acknowledged ([`crate::arbitration::checkers::acknowledged`], `crate::arbitration::log`): a record that an owner of before acknowledged through an open
-//! disk, within its proof, after the next owner had read; the shipped log is not judged any more once that has happened.
+//! No write of a deposed owner lands ([`crate::arbitration::checkers::deposed_writes`]). Each
+//! exception is counted:
+//! * *Exposed*: the write was accepted while the disk had no holder, after a SCSI-2 reset or nexus
+//!   loss, a power loss without APTPL, a CLEAR, or an operator's RELEASE. `O` is paused; a reset
+//!   occurs; `O`'s write arrives; `C` reserves; the write lands. Under SCSI-2 this can also happen
+//!   before the next owner learns of its win, or after its barrier if it misses resets: `C` clears
+//!   the task set; a reset goes unnoticed; the write arrives; `C` reserves; the write lands. The
+//!   reset may also come between `C`'s first RESERVE and its barrier.
+//! * *Revived*: an owner that is unaware that its term is over reserves the open disk again. Under
+//!   SCSI-2: `O` is paused; `C` wins; another node resets; `O` resumes and reserves before `C`
+//!   does, or before a paused `C` learns of its win. In persistent mode this requires a CLEAR or a
+//!   power loss without APTPL, and an owner whose clock stopped. That owner retakes the disk,
+//!   possibly by a RESERVE that takes effect after it has stopped. Its pending writes land, and it
+//!   then reads another node's epoch and releases the disk.
+//! * *Late RESERVE (SCSI-2)*: a RESERVE that no node remembers admits the pending writes of its
+//!   nexus.
+//! * *In flight during a power loss without APTPL*: a node that registers again admits its own
+//!   pending writes.
+//! * *Let in*: in persistent mode with several paths, the reservation type admits every registrant.
+//!   An abandoned REGISTER may take effect after its sender has become owner through another
+//!   REGISTER and been deposed, and then admits a write that is still in the host. `O`'s REGISTER 1
+//!   times out; REGISTER 2 returns GOOD; `O` takes the disk, writes and is paused; `C` takes the
+//!   disk; REGISTER 1 takes effect; the write is accepted. **Not fixed**: the machine has no
+//!   command that cancels one in flight. The driver must close the sessions of a node that has lost
+//!   the disk, which `qctl` does by exiting, whereas the simulated process keeps running. So does a
+//!   process whose clock stopped: writes that it issues after the late REGISTER are also admitted,
+//!   until it reads that it was deposed.
+//! * *Unbarred*: the winner reported that it had no barrier covering every earlier owner. It had
+//!   only the settle time, or a PREEMPT AND ABORT of one holder where no reset can be sent.
+//! * *Hostile disk*: its ABORT does not abort.
 //!
-//! Takes and terms ([`crate::arbitration::checkers::takes`], [`crate::arbitration::checkers::terms`]): not on the hostile disk; "holds at `Held`" not
-//! within a challenge of a power loss, an outage or CLEAR; "has read that the disk is not its own" not by a read of a round
-//! that has failed meanwhile, whose answer is nobody's: the next round looks again, or the self-stop age is there.
+//! There is one owner ([`crate::arbitration::checkers::one_owner`]):
+//! * *A node's clock stopped.* The node cannot know that time has passed. It is exempt until it
+//!   proves ownership with a later read, or until its term ends if it may have regained an open
+//!   disk. `O`'s virtual machine is suspended with its clock; `C` takes the disk and becomes
+//!   `Owner`; `O` resumes and trusts the rest of its proof.
+//! * *A win is reported after it has been superseded.* The response waited in a stalled process
+//!   while another node took the disk.
+//!
+//! The owner keeps its key ([`crate::arbitration::checkers::own_key`]): an owner with one of the
+//! faults above may lose the key, and an owner that was asked to release the disk removes the key
+//! itself.
+//!
+//! Acknowledged records survive ([`crate::arbitration::checkers::acknowledged`],
+//! `crate::arbitration::log`): an earlier owner with an unexpired proof may acknowledge a record
+//! written to an open disk after the next owner has read the log. From then on, the real log is no
+//! longer checked.
+//!
+//! Takes and terms ([`crate::arbitration::checkers::takes`],
+//! [`crate::arbitration::checkers::terms`]) are not checked on the hostile disk. "Holds at `Held`"
+//! is not checked within one challenge of a power loss, outage or CLEAR. "Has read that the disk is
+//! not its own" ignores a read whose round has since failed, because that response is discarded.
+//! Either the next round reads again, or the self-stop age is reached.
 //!
 //! [`Input::Start`]: quorum_core::arbitration::Input::Start
 //! [`Input::Stalled`]: quorum_core::arbitration::Input::Stalled
@@ -111,15 +151,15 @@ use std::time::Duration;
 
 macro_rules! kinds {
     ($($(#[doc = $doc:literal])* $name:ident,)*) => {
-        /// What can go wrong.
+        /// A kind of simulated fault.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
         pub enum FaultKind { $($(#[doc = $doc])* $name,)* }
 
         impl FaultKind {
-            /// All of them, in order.
+            /// All kinds, in declaration order.
             pub const ALL: &'static [Self] = &[$(Self::$name,)*];
 
-            /// The name, as it stands in the code.
+            /// Returns the variant's name.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$name => stringify!($name),)* }
@@ -131,17 +171,17 @@ macro_rules! kinds {
 kinds! {
     /// A command is lost before it takes effect.
     RequestLost,
-    /// The answer is lost after the command took effect.
+    /// The response is lost after the command took effect.
     ReplyLost,
-    /// The command takes effect after its sender gave it up.
+    /// A command takes effect after it timed out.
     LateEffect,
-    /// The answer comes later than in good times.
+    /// The response takes longer than normal.
     SlowReply,
-    /// The process was stopped between deciding on a command and sending it.
+    /// The process stalls between issuing a command and sending it.
     Stalled,
-    /// The transport fails; nobody knows what took effect.
+    /// The transport fails, leaving the outcome unknown.
     TransportFailed,
-    /// The disk answers BUSY.
+    /// The disk returns BUSY.
     Busy,
     /// The path is gone when a command is sent.
     NoPath,
@@ -149,66 +189,66 @@ kinds! {
     WriteHeldInHost,
     /// A write stays in the target's queue.
     WriteQueuedInTarget,
-    /// The host repeats a write that met an attention.
+    /// The host retries a write after a unit attention.
     WriteRepeated,
-    /// A node stops while its clock runs.
+    /// A node pauses while its clock runs.
     PauseRunning,
-    /// A node stops and its clock with it.
+    /// A node pauses, and its clock stops too.
     PauseStanding,
-    /// A node's timers come late.
+    /// A node's timers fire late.
     LateTimer,
     /// A node dies.
     Death,
-    /// A node is born again on the same nexus.
+    /// A node restarts on the same nexus.
     Rebirth,
-    /// A node is born again on another nexus.
+    /// A node restarts on another nexus.
     RebirthElsewhere,
-    /// Whoever a node serves goes silent.
+    /// A node's application stops feeding its arbiter.
     Unfed,
-    /// A path goes, and comes back.
+    /// A path fails and recovers.
     PathDown,
-    /// A session is lost and comes back, and the node is told.
+    /// A session drops and reconnects, and the node is notified.
     NexusLoss,
-    /// A session is lost and comes back, and the node is not told.
+    /// A session drops and reconnects without the node's knowledge.
     SilentNexusLoss,
-    /// Somebody else resets the logical unit.
+    /// A foreign initiator resets the logical unit.
     StrangerReset,
-    /// The disk loses its power.
+    /// The disk loses power.
     PowerLoss,
-    /// The disk answers nobody for a while.
+    /// The disk stops responding for a while.
     Outage,
-    /// Others on a nexus eat its attentions.
+    /// Other users of a nexus consume its unit attentions.
     AttentionsEaten,
-    /// A stranger registers.
+    /// A foreign initiator registers.
     ForeignRegistration,
     /// An operator clears the disk.
     OperatorClear,
 }
 
-/// What goes wrong with one command.
+/// A fault that affects one command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fault {
-    /// It is lost before it takes effect.
+    /// The command is lost before it takes effect.
     LoseRequest,
-    /// Its answer is lost.
+    /// The response is lost.
     LoseReply,
-    /// It takes effect that late; its sender has given it up by then.
+    /// The command times out, and takes effect after this delay.
     Zombie(Duration),
-    /// The answer comes that late, within the bound or not.
+    /// The response has this delay, which may exceed the timeout.
     Slow(Duration),
     /// The path is gone.
     NoPath,
-    /// The transport fails after this long; it took effect, or did not.
+    /// The transport fails, before or after the command takes effect.
     Transport {
-        /// It took effect.
+        /// Whether the command took effect.
         took_effect: bool,
     },
-    /// The disk answers BUSY.
+    /// The disk returns BUSY.
     Busy,
 }
 
 impl Fault {
-    /// Under which name it is counted.
+    /// Returns the kind under which this fault is counted.
     #[must_use]
     pub const fn kind(self) -> FaultKind {
         match self {
@@ -223,40 +263,40 @@ impl Fault {
     }
 }
 
-/// How often commands and writes go wrong, in a thousand; none in scripts.
+/// Fault rates for commands and writes, per thousand. All are zero in scripts.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Chances {
-    /// A command is lost before it takes effect.
+    /// Rate of commands lost before they take effect.
     pub lose_request: u64,
-    /// Its answer is lost.
+    /// Rate of lost responses.
     pub lose_reply: u64,
-    /// It takes effect late.
+    /// Rate of commands that take effect late.
     pub late_effect: u64,
-    /// It is answered late.
+    /// Rate of late responses.
     pub slow: u64,
-    /// The transport fails.
+    /// Rate of transport failures.
     pub transport: u64,
-    /// The disk answers BUSY.
+    /// Rate of BUSY responses.
     pub busy: u64,
-    /// The process stops between deciding and sending.
+    /// Rate of stalls between issuing and sending a command.
     pub stall: u64,
-    /// A write stays in its host, or in the target.
+    /// Rate of writes delayed in the host or the target.
     pub hold_write: u64,
-    /// A host repeats a write that met an attention.
+    /// Rate of writes that the host retries after a unit attention.
     pub repeat_write: u64,
 }
 
-/// The longest that anything stays under way after its sender gave it up.
+/// Maximum time that an abandoned command or write stays in flight.
 pub const LATE_MAX: Duration = Duration::from_millis(3000);
 
 impl Chances {
-    /// What goes wrong with the next command.
+    /// Draws the fault, if any, for the next command.
     pub(crate) fn draw(&self, rng: &mut Rng) -> Option<Fault> {
         let mut at = rng.below(1000);
         let mut hit = |chance: u64| {
             let here = at < chance;
             at = at.saturating_sub(chance);
-            // Below the chance is a hit once; what is left never is again.
+            // After the first hit, no later fault can match.
             if here {
                 at = u64::MAX;
             }

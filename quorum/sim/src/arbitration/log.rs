@@ -1,15 +1,17 @@
-//! The quorum log of a world: the shipped `qlog` on a region of the simulated disk.
+//! A world's quorum log: the real `qlog` on a region of the simulated disk.
 //!
-//! `qlog` is synchronous, so what it does happens between two steps of the world, at one instant: whether the disk
-//! admits the node's writes is found out by a real write of that nexus just before. What goes wrong with one of those
-//! writes is drawn: it is *kept* in the host, which gives it up (the log hears an error, and its handle is poisoned), and
-//! travels on as any late write of the world does, past the loss of the disk and into the next owner's term, if the disk
-//! admits it then; or it took effect, and its answer is *lost*.
+//! `qlog` is synchronous, so each operation runs instantly between two steps of the world. A real
+//! write from the node's nexus first determines whether the disk admits its writes. One write of
+//! the operation may then suffer a random fault:
 //!
-//! What must hold: whoever is told `Held` opens the log and finds every record that was acknowledged before, whatever
-//! came late. Once an owner of before has written through a disk that was open (SCSI-2; an operator's CLEAR; a power loss
-//! without APTPL), or has been let in by a late REGISTER, two have written one log, and nothing is claimed of it any more;
-//! such logs are counted.
+//! * The write is *held* in the host and times out, which poisons the log handle. It then travels
+//!   like any late write, and may land during the next owner's term if the disk admits it.
+//! * The write takes effect, but its response is *lost*.
+//!
+//! Invariant: a node that receives `Held` can open the log and finds every previously acknowledged
+//! record, despite late writes. An earlier owner may write through an open disk (SCSI-2, an
+//! operator's CLEAR, a power loss without APTPL) or after a late REGISTER. Such a log has had two
+//! writers, so it is counted and no longer checked.
 
 use crate::rng::Rng;
 use qlog::{
@@ -23,10 +25,10 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// How many of the last records a checkpoint names: far more than are written in two terms.
+/// Number of recent records in a checkpoint, far more than are written in two terms.
 const NAMED: usize = 256;
 
-/// A region small enough to be read in no time: a ring of four segments that turns around in a few terms.
+/// Returns a layout that is quick to read: a ring of four segments that wraps within a few terms.
 fn format() -> Format {
     let mut format = Format {
         block_bytes: 512,
@@ -41,16 +43,16 @@ fn format() -> Format {
     format
 }
 
-/// What goes wrong with one of the next writes.
+/// A fault to inject into an upcoming write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Spoil {
-    /// It stays in the host, and travels on.
+    /// The write times out in the host, but stays in flight.
     Kept,
-    /// It takes effect, and its answer is lost.
+    /// The write takes effect, but its response is lost.
     AnswerLost,
 }
 
-/// The medium, and what is admitted to it at this instant.
+/// The medium, and whether it currently admits writes.
 #[derive(Debug)]
 struct Region {
     image: Vec<u8>,
@@ -59,7 +61,7 @@ struct Region {
     kept: Vec<(u64, Vec<u8>)>,
 }
 
-/// The way of one node to the region.
+/// A node's handle to the region.
 #[derive(Clone, Debug)]
 pub(crate) struct Port(Arc<Mutex<Region>>);
 
@@ -105,7 +107,7 @@ impl Storage for Port {
             region.image[range].copy_from_slice(bytes);
         }
         if spoil.is_some() {
-            // The nexus is in trouble: nothing after it is answered either.
+            // The nexus has failed, so later writes fail too.
             region.admits = false;
             return Err(io::Error::from(io::ErrorKind::TimedOut));
         }
@@ -125,7 +127,7 @@ fn range(offset: u64, len: usize, end: usize) -> io::Result<std::ops::Range<usiz
     }
 }
 
-/// The node's ownership, as its driver proves it to the log.
+/// The ownership proof that the driver presents to the log.
 #[derive(Debug, Default)]
 struct Proved(AtomicBool);
 
@@ -139,7 +141,7 @@ impl Proof for Proved {
     }
 }
 
-/// The log as one owner has it open.
+/// An owner's open log handle.
 struct Open {
     log: Log<Port>,
     proof: Arc<Proved>,
@@ -151,22 +153,22 @@ struct Open {
 pub(crate) struct Quorum {
     port: Port,
     open: BTreeMap<u8, Open>,
-    /// Acknowledged, and to be found by every owner that comes.
+    /// The acknowledged records, which every later owner must find.
     acknowledged: Vec<u64>,
-    /// An owner of before has written through a disk that was open: nothing is claimed of this log any more.
+    /// Whether an earlier owner has written through an open disk, which disables the checks.
     exposed: bool,
 }
 
-/// What an owner did to the log.
+/// The result of a log operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Done {
-    /// It was answered well.
+    /// Whether the operation succeeded.
     pub(crate) well: bool,
-    /// Writes that their host has given up.
+    /// The writes that timed out in the host.
     pub(crate) kept: Vec<(u64, Vec<u8>)>,
 }
 
-/// All that a log holds.
+/// The tokens of all records in a log.
 #[derive(Default)]
 struct Replayed(Vec<u64>);
 
@@ -188,7 +190,7 @@ fn token(bytes: &[u8]) -> u64 {
 }
 
 impl Quorum {
-    /// A new log.
+    /// Creates an empty log.
     pub(crate) fn new() -> Self {
         let format = format();
         let len = usize::try_from(format.region_bytes).expect("it is small");
@@ -211,12 +213,12 @@ impl Quorum {
         }
     }
 
-    /// An owner of before has written. True the first time.
+    /// Notes that an earlier owner has written. Returns true the first time.
     pub(crate) const fn is_exposed(&mut self) -> bool {
         !std::mem::replace(&mut self.exposed, true)
     }
 
-    /// What happens to the writes of the next operation.
+    /// Sets the admission and the fault for the next operation's writes.
     pub(crate) fn prepare(&self, admits: bool, spoil: Option<(u64, Spoil)>) {
         let mut region = self.port.lock();
         region.admits = admits;
@@ -234,22 +236,22 @@ impl Quorum {
         }
     }
 
-    /// The process is gone, and its handle with it.
+    /// Drops the handle of a dead process.
     pub(crate) fn dies(&mut self, node: u8) {
         self.open.remove(&node);
     }
 
-    /// Has this node the log open, and can it write?
+    /// Returns whether `node` has an open, writable handle.
     pub(crate) fn is_open(&self, node: u8) -> bool {
         self.open
             .get(&node)
             .is_some_and(|open| open.log.poisoned().is_none())
     }
 
-    /// A new owner reads the log and begins an epoch.
+    /// Reads the log and starts an epoch for a new owner.
     ///
     /// # Errors
-    /// When an acknowledged record is not there, or the log cannot be read.
+    /// Fails if an acknowledged record is missing or the log is unreadable.
     pub(crate) fn claim(
         &mut self,
         node: u8,
@@ -298,7 +300,7 @@ impl Quorum {
         Ok(self.done(well))
     }
 
-    /// An owner appends a record; `proved`: its proof has not run out.
+    /// Appends a record. `proved` is whether the owner's proof is still valid.
     pub(crate) fn append(&mut self, node: u8, record: u64, proved: bool) -> Done {
         let Some(open) = self.open.get_mut(&node) else {
             return self.done(false);
@@ -316,7 +318,7 @@ impl Quorum {
         self.done(well)
     }
 
-    /// It is acknowledged: from now on every owner must find it.
+    /// Marks a record as acknowledged, so that every later owner must find it.
     pub(crate) fn acknowledge(&mut self, record: u64) {
         self.acknowledged.push(record);
         if self.acknowledged.len() > NAMED / 2 {
@@ -324,7 +326,7 @@ impl Quorum {
         }
     }
 
-    /// An owner hands over.
+    /// Writes the parked mark and closes the owner's handle.
     pub(crate) fn park(&mut self, node: u8) -> Done {
         let parked = self
             .open
@@ -334,7 +336,7 @@ impl Quorum {
         self.done(parked)
     }
 
-    /// A write that was given up long ago reaches the medium.
+    /// Applies a long-abandoned write to the medium.
     pub(crate) fn land(&self, offset: u64, bytes: &[u8]) {
         let mut region = self.port.lock();
         if let Ok(range) = range(offset, bytes.len(), region.image.len()) {
@@ -342,7 +344,7 @@ impl Quorum {
         }
     }
 
-    /// The parked mark.
+    /// Reads the parked mark.
     pub(crate) fn mark(&self) -> Option<ParkedMark> {
         let parked = qlog::peek(&self.port).ok()?.parked?;
         Some(ParkedMark {
@@ -351,14 +353,14 @@ impl Quorum {
         })
     }
 
-    /// Whose key claimed the last epoch.
+    /// Returns the key that claimed the last epoch.
     pub(crate) fn claimed_by(&self) -> Option<Key> {
         Key::new(qlog::peek(&self.port).ok()?.owner.key)
     }
 }
 
 impl Open {
-    /// The last records, in place of all that are in the ring.
+    /// Replaces all records in the ring with a checkpoint of the most recent ones.
     fn checkpoint(&mut self) -> bool {
         let from = self.named.len().saturating_sub(NAMED);
         self.named.drain(..from);

@@ -1,24 +1,26 @@
-//! Arbitration of a disk: the shipped machines over the rule book of the disk, with everything that may go wrong.
+//! Simulates disk arbitration: the production machines run against the disk's reference model, with
+//! fault injection.
 //!
 //! ```text
-//!   seed ──► plan ──► world: nodes ── machine (quorum-core) ── commands, writes ──► disk (scsi::logical_unit)
-//!                      ▲      clocks, drivers' promises            │
-//!               adversary                                          ▼
-//!           (faults, strangers, operators)                  checkers, counts ──► report
+//!   seed ──► plan ──► world: nodes ── machine ── commands, writes ──► disk
+//!                      ▲           (quorum-core)        │     (scsi::logical_unit)
+//!                      │   clocks, driver guarantees    ▼
+//!                  adversary                    checkers, counts ──► report
+//!   (faults, foreign initiators, operators)
 //! ```
 //!
-//! | question | module |
+//! | topic | module |
 //! |---|---|
-//! | what may go wrong, and what may not | [`faults`] |
-//! | what must hold | [`checkers`], one file for each property |
-//! | what happens in a world, and in which order | [`world`], [`node`], [`disk`] |
-//! | the shipped log on the disk of a world | `log` |
-//! | what a seed means | [`plan`], [`adversary`] |
-//! | one run, and many | [`run`] |
-//! | what was counted, and which transitions there are | [`counts`], [`transitions`] |
-//! | what each guard changes | [`trial`] |
-//! | every schedule of a small world | [`exhaustive`] |
-//! | worlds as text | `script` (feature) |
+//! | the fault model | [`faults`] |
+//! | the checked properties | [`checkers`], one file per property |
+//! | events and their order | [`world`], [`node`], [`disk`] |
+//! | the real log on the simulated disk | `log` |
+//! | generating a world from a seed | [`plan`], [`adversary`] |
+//! | running one or many worlds | [`run`] |
+//! | statistics and transition coverage | [`counts`], [`transitions`] |
+//! | the effect of each guard | [`trial`] |
+//! | model checking of small worlds | [`exhaustive`] |
+//! | scripted worlds | `script` (feature) |
 
 pub mod adversary;
 pub mod checkers;

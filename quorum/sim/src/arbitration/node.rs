@@ -1,4 +1,4 @@
-//! One contender of a world: the shipped machine, its clock, its nexuses, and what its driver owes.
+//! A simulated contender: the production machine, its clock, its nexuses, and its driver's state.
 
 use crate::arbitration::checkers::takes::Seen;
 use crate::arbitration::checkers::terms::Win;
@@ -17,114 +17,114 @@ use std::time::Duration;
 /// How many serials a node takes at once.
 const SERIALS: u32 = 1000;
 
-/// What a node thinks of itself.
+/// A node's own view of its ownership.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Belief {
     /// Not the owner.
     Nothing,
-    /// The disk refuses everybody else.
+    /// The disk rejects all other nodes.
     Held,
-    /// It may start whatever the disk cannot fence.
+    /// The node may start services that the disk cannot fence.
     Owner,
 }
 
-/// A command that was decided on while its process stood still.
+/// A command that was issued but not sent, because its process stalled.
 #[derive(Clone, Debug)]
 pub(crate) struct Unsent {
     pub(crate) id: CommandId,
     pub(crate) path: PathId,
     pub(crate) verb: Verb,
     pub(crate) bound: Duration,
-    /// In the world's time.
+    /// The world time at which the command was issued.
     pub(crate) decided_at: Instant,
 }
 
-/// A command that its process waits for.
+/// A command that is awaiting its response.
 #[derive(Clone, Debug)]
 pub(crate) struct Out {
     pub(crate) id: CommandId,
     pub(crate) verb: Verb,
-    /// By its own clock, counted from its decision.
+    /// The local time at which the command times out, counted from when it was issued.
     pub(crate) given_up_at: Instant,
 }
 
 /// One contender.
 pub struct Node {
-    /// Its number.
+    /// The node's number.
     pub number: u8,
-    /// What its machine is told at its start.
+    /// The configuration with which the machine starts.
     pub config: Config,
-    /// The host that it is: its machine, its clock, its pauses. A node derefs to it.
+    /// The host, with the machine, clock and pause state. `Node` dereferences to this field.
     pub host: Host<Arbitration>,
     pub(crate) unsent: Vec<Unsent>,
-    /// Its clock stood still, and this is what it showed when it went on: older proofs prove nothing.
+    /// The local time at which the stopped clock resumed. Older proofs are void.
     pub(crate) stood_until: Option<Instant>,
-    /// When its clock stood still last, in the world's time.
+    /// The world time at which the clock last stopped.
     pub(crate) stands_since: Instant,
-    /// Its clock has stood still in its present term.
+    /// Whether the clock has stopped during the current term.
     pub(crate) stood: bool,
-    /// One for each path.
+    /// The nexus of each path.
     pub nexuses: Vec<Nexus>,
     pub(crate) path_up: Vec<bool>,
-    /// The machine says that it may be written over.
+    /// Whether the machine allows writes on each path.
     pub(crate) path_good: Vec<bool>,
     /// The key that was registered last.
     pub(crate) registered_as: Option<Key>,
-    /// By its own clock.
+    /// The local time at which the ownership proof expires.
     pub proved_until: Instant,
-    /// The same, as the machine has just said and nobody has obeyed yet.
+    /// The expiry that the machine has just output, before the driver applies it.
     pub(crate) told_until: Instant,
-    /// What it thinks of itself.
+    /// The node's own view of its ownership.
     pub belief: Belief,
-    /// The key of its term.
+    /// The key of the node's term.
     pub key: Option<Key>,
-    /// Its term, as the world counts them.
+    /// The node's term, in the world's numbering.
     pub(crate) term: u64,
-    /// What it does with its disk.
+    /// The state of the node's use of the disk.
     pub(crate) tenant: Tenant,
-    /// Its win had no barrier that covers every earlier owner.
+    /// Whether the last win lacked a barrier that covers every earlier owner.
     pub(crate) weak_barrier: bool,
-    /// Data writes of this process that are under way.
+    /// Number of this process's data writes in flight.
     pub(crate) writes_out: u32,
     pub(crate) next_serial: u32,
-    /// Whoever it serves is silent.
+    /// Whether the application has stopped feeding the arbiter.
     pub hungry: bool,
-    /// A command there and back.
+    /// The round-trip time of a command.
     pub round_trip: Duration,
-    /// Others on its nexuses eat its attentions.
+    /// Whether other users of the node's nexuses consume its unit attentions.
     pub eats_attentions: bool,
-    /// One after the other, for the next command whose name contains the text.
+    /// Queued faults, each for the next command whose name contains the string.
     pub faults: Vec<(String, Fault)>,
-    /// In the world's time.
+    /// The world time of the next data write.
     pub(crate) next_write: Instant,
-    /// Commands that are out, for the checkers.
+    /// The outstanding commands, for the checkers.
     pub(crate) out: Vec<Out>,
-    /// What this process has seen.
+    /// The commands and responses that this process has observed.
     pub(crate) seen: Seen,
-    /// Its last win.
+    /// The node's last win.
     pub(crate) win: Win,
-    /// When it was fed last, when it went on after a pause, and when a path came: by its clock.
+    /// When the arbiter was last fed. Like `resumed_at` and `path_came_at`, this is a local time.
     pub(crate) fed_at: Instant,
     pub(crate) resumed_at: Instant,
     pub(crate) paused_at: Instant,
-    /// When it last said that a round had failed: what that round had asked is nobody's.
+    /// When the machine last reported a failed round. Responses to that round are discarded.
     pub(crate) round_failed_at: Instant,
     pub(crate) path_came_at: Instant,
-    /// It was told to give the disk back, in the world's time.
+    /// The world time at which the node was asked to release the disk.
     pub(crate) release_asked_at: Option<Instant>,
-    /// SCSI-2: when its last CLEAR TASK SET took effect, and whether others have eaten the attention of a reset that left the
-    /// disk open after it.
+    /// When the node's last CLEAR TASK SET took effect (SCSI-2). `blind` is set if others consumed
+    /// the unit attention of a later reset that left the disk open.
     pub(crate) cleared_at: Option<Instant>,
     pub(crate) blind: bool,
-    /// SCSI-2: when the last RESERVE of it took effect.
+    /// When the node's last RESERVE took effect (SCSI-2).
     pub(crate) reserve_took_effect_at: Option<Instant>,
-    /// Its next write stays in its host for so long.
+    /// How long the next write is delayed in the host.
     pub hold_next: Option<Duration>,
-    /// One after the other: the next command whose name contains the text is an occasion for this.
+    /// Queued events, each triggered by the next command whose name contains the string.
     pub(crate) ambushes: VecDeque<(&'static str, Ambush)>,
 }
 
-/// What happens to a node right behind one of its commands.
+/// An event injected directly after one of a node's commands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Ambush {
     Pause(Duration),
@@ -196,7 +196,7 @@ impl Node {
         }
     }
 
-    /// The process is gone, at once.
+    /// Kills the process immediately.
     pub(crate) fn die(&mut self, now: Instant) {
         self.host.die(now);
         self.unsent.clear();
@@ -213,32 +213,33 @@ impl Node {
         self.ambushes.clear();
     }
 
-    /// A block of serials that were never used.
+    /// Allocates a block of unused serials.
     pub(crate) const fn serials(&mut self) -> (u32, u32) {
         let first = self.next_serial;
         self.next_serial += SERIALS;
         (first, SERIALS)
     }
 
-    /// Its serial file comes from a backup, or from another node.
+    /// Simulates a serial file restored from a backup or copied from another node.
     pub const fn restore_serials(&mut self, first: u32) {
         self.next_serial = first;
     }
 
-    /// When it writes next: while it believes that it owns the disk, and its proof has not run out.
+    /// Returns the time of the next write, if the node believes that it owns the disk and its proof
+    /// is still valid then.
     pub(crate) fn write_at(&self) -> Option<Instant> {
         let believes = self.belief != Belief::Nothing && !self.paused && self.tenant.writes();
         (believes && self.clock.shows(self.next_write) < self.proved_until)
             .then_some(self.next_write)
     }
 
-    /// When everything that it started has ended, if it proves nothing more.
+    /// Returns the time by which the node's workload stops unless the proof is renewed.
     pub(crate) fn acts_until(&self) -> Instant {
         self.clock
             .when(self.proved_until + self.config.times.stop_time)
     }
 
-    /// Was its last proof sent after its clock had gone on?
+    /// Returns whether the last proof was sent after the clock resumed.
     pub(crate) fn proof_is_fresh(&self) -> bool {
         let sent_at = self.proved_until - self.config.times.self_stop;
         self.clock.runs() && self.stood_until.is_none_or(|at| sent_at >= at)

@@ -1,4 +1,5 @@
-//! What a seed means: the protocol, the disk, the nodes, their times and clocks, and how much goes wrong.
+//! Derives a world's parameters from a seed: protocol, disk, nodes, timings, clocks and fault
+//! rates.
 
 use crate::arbitration::disk::Lacks;
 use crate::arbitration::faults::Chances;
@@ -10,16 +11,16 @@ use scsi::logical_unit::Behaviour;
 use std::fmt;
 use std::time::Duration;
 
-/// What whoever starts a simulation asks for; the rest is drawn.
+/// The parameters fixed by the caller. All others are derived from the seed.
 #[derive(Clone, Copy, Debug)]
 pub struct Asked {
-    /// At most so many nodes contend; at least two.
+    /// Maximum number of contenders. A world has at least two.
     pub nodes: u8,
-    /// Whose disk; none: a different one for each seed.
+    /// The disk's behaviour, or `None` to choose by seed.
     pub behaviour: Option<Behaviour>,
-    /// Which protocol; none: either.
+    /// The protocol, or `None` to choose by seed.
     pub mode: Option<Mode>,
-    /// All on, but where it is tried whether a checker notices.
+    /// The enabled guards: all, except in tests of the checkers.
     pub guards: Guards,
 }
 
@@ -34,74 +35,75 @@ impl Default for Asked {
     }
 }
 
-/// The most nodes of a world: with more, the rounds of an owner have more keys to remove than the profiles cover.
+/// Maximum number of nodes in a world. With more, an owner's round would have to remove more keys
+/// than the profiles allow for.
 pub const NODES_MAX: u8 = 5;
 
-/// What one seed means.
+/// The parameters derived from one seed.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The seed.
     pub seed: u64,
     /// The protocol.
     pub mode: Mode,
-    /// Whose disk.
+    /// The disk's behaviour.
     pub behaviour: Behaviour,
-    /// What it is to lack.
+    /// The features that the disk lacks.
     pub lacks: Lacks,
-    /// How many nodes.
+    /// Number of nodes.
     pub nodes: u8,
-    /// How many paths each has.
+    /// Number of paths per node.
     pub paths: u16,
-    /// The times in force.
+    /// The arbitration timings.
     pub times: Times,
-    /// Where they come from.
+    /// The source of `times`.
     pub times_from: TimesFrom,
-    /// There is a log: parked marks and epochs are read.
+    /// Whether nodes read parked marks and epochs from a log.
     pub has_log: bool,
-    /// Owners keep the shipped log on the disk.
+    /// Whether owners keep a real `qlog` on the disk.
     pub keeps_log: bool,
-    /// PREEMPT without abort.
+    /// Whether nodes use PREEMPT without abort.
     pub no_abort: bool,
-    /// How often commands and writes go wrong.
+    /// The fault rates of commands and writes.
     pub chances: Chances,
-    /// How often timers come too late, in a thousand.
+    /// Rate of late timers, per thousand.
     pub late_timers: u64,
-    /// Between two acts of the adversary, on average.
+    /// Mean interval between the adversary's actions.
     pub act_every: Duration,
-    /// How long it goes on before everything heals.
+    /// Duration of the fault phase.
     pub span: Duration,
-    /// What goes wrong most.
+    /// The dominant kind of fault.
     pub shape: Shape,
-    /// Which guards are on.
+    /// The enabled guards.
     pub guards: Guards,
 }
 
-/// What a world suffers from most. Most suffer from everything; some, besides, from what must come together for a machine to
-/// get where it seldom gets ([`crate::arbitration::scenes`]).
+/// The dominant kind of fault in a world. Most worlds use the general mix. Some add fault
+/// combinations that drive a machine into rare states ([`crate::arbitration::scenes`]).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Shape {
-    /// From everything alike.
+    /// The general mix of faults.
     Everything,
-    /// Without APTPL: the power goes, and comes back to an owner that is about to leave.
+    /// Power cycles without APTPL, while the owner is about to leave.
     PowerCycles,
-    /// SCSI-2: what a win rests on goes on under it.
+    /// SCSI-2 races that invalidate a win in progress.
     Rivals,
 }
 
-/// Where times come from.
+/// The source of a world's timings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TimesFrom {
     /// A profile.
     Profile(Profile),
-    /// Solved for a takeover target, with clocks that may be 1 % wrong.
+    /// Solved for a takeover target, with up to 1 % clock drift.
     Solved(Duration),
 }
 
-/// Clocks that may be wrong by 1 %.
+/// A clock drift of 1 %.
 const WIDE_DRIFT_PPM: u32 = 10_000;
 
 impl Plan {
-    /// What this seed means.
+    /// Derives the plan for `seed`.
     #[must_use]
     pub fn of(seed: u64, asked: &Asked) -> Self {
         let mut rng = Rng(seed ^ 0x5eed);
@@ -152,7 +154,7 @@ impl Plan {
         }
     }
 
-    /// What the machine of a node is told.
+    /// Returns the configuration of a node's machine.
     #[must_use]
     pub fn config(&self, node: u8) -> Config {
         let mut config = Config::new(self.mode, "simulated", NodeNumber(node), self.times);
@@ -169,7 +171,7 @@ impl Plan {
         config
     }
 
-    /// Does the disk forget reservations when it loses its power?
+    /// Returns whether the disk loses its reservations on power loss.
     #[must_use]
     pub fn lacks_aptpl(&self) -> bool {
         self.lacks.aptpl || self.behaviour == Behaviour::Tgt
@@ -204,7 +206,8 @@ fn lacks(mode: Mode, behaviour: Behaviour, rng: &mut Rng) -> Lacks {
     let which = rng.below(100);
     Lacks {
         aptpl: persistent && !(6..92).contains(&which),
-        // Without PREEMPT AND ABORT a reset is the only barrier, and a disk without either is refused.
+        // Without PREEMPT AND ABORT a reset is the only barrier, and a disk without either is
+        // refused.
         reset: persistent && behaviour != Behaviour::Tgt && (6..12).contains(&which),
         abort: persistent && (12..18).contains(&which),
         attentions: persistent && (18..24).contains(&which),
@@ -221,8 +224,8 @@ fn shape(seed: u64, mode: Mode, forgets: bool) -> Shape {
     }
 }
 
-/// An owner leaves when its writes have ended: where it is to leave in the few milliseconds of a power loss, few of them
-/// stay under way for long.
+/// Adjusts the fault rates to the shape. An owner leaves only after its writes complete, so delayed
+/// writes must be rare if it is to leave within the few milliseconds of a power loss.
 fn shaped(shape: Shape, chances: Chances) -> Chances {
     match shape {
         Shape::PowerCycles => Chances {

@@ -1,4 +1,5 @@
-//! One run: a world that suffers, and then heals; and many runs from one seed.
+//! Runs a world through a fault phase and a recovery phase, and derives many such runs from one
+//! seed.
 
 use crate::arbitration::adversary::{Adversary, STRANGERS};
 use crate::arbitration::checkers::{Property, Violation, progress};
@@ -20,16 +21,16 @@ use std::time::Duration;
 /// How many lines before a violation a report shows.
 const LINES: usize = 400;
 
-/// What came of one run.
+/// The result of one run.
 #[derive(Debug)]
 pub struct Outcome {
-    /// What the seed meant.
+    /// The plan derived from the seed.
     pub plan: Plan,
-    /// What was counted.
+    /// The run's statistics.
     pub counts: Counts,
-    /// What did not hold; the run ends with the first.
+    /// The violated properties. The run stops at the first violation.
     pub violations: Vec<Violation>,
-    /// The last lines of the timeline, where they were kept.
+    /// The last lines of the timeline, if tracing was enabled.
     pub timeline: Vec<String>,
 }
 
@@ -85,20 +86,20 @@ fn world(plan: &Plan) -> World {
         world.keep_a_log();
     }
     world.late_timers = Some(plan.late_timers);
-    // A disk that lies cannot keep a live owner in.
+    // A disk that returns false results cannot protect a live owner.
     world.checkers.live_owner.void = plan.behaviour == Behaviour::Hostile;
     world.start(1);
     world
 }
 
-/// Everything heals: somebody must own the disk within the bound, and keep it.
+/// Ends all faults, and checks that a node takes the disk in time and keeps it.
 fn heal(world: &mut World, plan: &Plan) {
     world.chances = Chances::default();
     world.late_timers = Some(0);
     world.spared = None;
     world.healed = true;
     let numbers: Vec<u8> = world.nodes().iter().map(|node| node.number).collect();
-    // Who must not preempt does not take over from the dead.
+    // A node with `no_preempt` would never take over from a dead owner.
     let timid = |node: &&Node| node.config.policy.no_preempt;
     let timid: Vec<u8> = world
         .nodes()
@@ -120,7 +121,7 @@ fn heal(world: &mut World, plan: &Plan) {
         }
     }
     world.evict_strangers(STRANGERS);
-    // What is under way takes effect, or never does.
+    // Let the commands in flight complete or expire.
     world.run(LATE_MAX + plan.times.challenge_wait);
     world.evict_strangers(STRANGERS);
     if plan.behaviour == Behaviour::Hostile {
@@ -142,7 +143,7 @@ fn heal(world: &mut World, plan: &Plan) {
 }
 
 fn demand_an_owner(world: &mut World, plan: &Plan) {
-    // Of two worlds one heals from the worst: its owner has just died, for good.
+    // Half of the worlds recover from the worst case, in which the owner has just died permanently.
     let owner = world.believers().map(|node| node.number).next();
     if let Some(owner) = owner
         && world.rng.chance(500)
@@ -156,7 +157,7 @@ fn demand_an_owner(world: &mut World, plan: &Plan) {
         bound += plan.times.longest_patience();
     }
     let step = plan.times.round_trip;
-    // An owner that was one before counts from now on: it must stay.
+    // An existing owner counts too, but must keep the disk from now on.
     let owner = get_somewhere(world, bound, step, |world| {
         let mut nodes = world.nodes().iter();
         let owner = nodes.find(|node| node.belief == Belief::Owner && node.machine.is_some());
@@ -180,7 +181,7 @@ fn demand_an_owner(world: &mut World, plan: &Plan) {
             return;
         }
     }
-    // And it keeps what it has.
+    // The owner must now keep the disk.
     world.checkers.live_owner.protected = owner;
     world.run(plan.times.challenge_wait * 4);
 }
@@ -191,13 +192,14 @@ pub struct Campaign {
     asked: Asked,
     seed: u64,
     runs: u64,
-    /// What was counted so far.
+    /// The statistics of all runs so far.
     pub counts: Counts,
     trials: Option<Trials>,
 }
 
 impl Campaign {
-    /// A campaign that has not begun. With `trials` it is tried for a sample of the inputs what each guard changes.
+    /// Creates a campaign. With `trials`, the effect of each guard is tested on a sample of the
+    /// inputs.
     #[must_use]
     pub fn new(seed: u64, asked: Asked, trials: bool) -> Self {
         Self {
@@ -209,14 +211,14 @@ impl Campaign {
         }
     }
 
-    /// How many runs there were.
+    /// Returns the number of runs so far.
     #[must_use]
     pub const fn runs(&self) -> u64 {
         self.runs
     }
 
-    /// The seed of the run with this number: that of the first is the campaign's own, so that a run that failed
-    /// is repeated alone by its own seed.
+    /// Returns the seed of the given run. The first run uses the campaign's seed, so any failed run
+    /// can be reproduced alone from its own seed.
     #[must_use]
     pub fn seed_of(&self, run: u64) -> u64 {
         if run == 0 {
@@ -226,10 +228,10 @@ impl Campaign {
         Rng(self.seed.wrapping_add(run)).draw() >> 16
     }
 
-    /// One more run.
+    /// Performs the next run.
     ///
     /// # Errors
-    /// The outcome of the same run, told in full, when a property did not hold.
+    /// If a property is violated, returns the outcome of a replay with full tracing.
     pub fn next_run(&mut self) -> Result<(), Box<Outcome>> {
         let plan = Plan::of(self.seed_of(self.runs), &self.asked);
         self.runs += 1;
@@ -241,7 +243,7 @@ impl Campaign {
         Err(Box::new(run(&plan, Tells::Everything, &mut None)))
     }
 
-    /// Are both protocols asked for?
+    /// Returns whether the campaign covers `mode`.
     #[must_use]
     pub const fn asks_for(&self, mode: Mode) -> bool {
         match self.asked.mode {

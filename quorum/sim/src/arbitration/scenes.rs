@@ -1,7 +1,8 @@
-//! Scenes: several things in a row that bring a machine to where it seldom gets.
+//! Scenes: fault sequences that drive a machine into rare states.
 //!
-//! Each is a few faults, and a few occasions (what happens right behind a named command), of kinds that happen anyhow: together
-//! by chance they are met too seldom to be believed. A world of a [`Shape`] plays them again and again, among all the rest.
+//! A scene combines a few ordinary faults with events triggered by specific commands. Chance alone
+//! produces these combinations too rarely for useful coverage. A world with a [`Shape`] runs its
+//! scenes repeatedly, among the other faults.
 
 use crate::arbitration::faults::{Fault, FaultKind};
 use crate::arbitration::node::{Ambush, Belief};
@@ -10,7 +11,7 @@ use crate::arbitration::world::World;
 use crate::rng::Rng;
 use std::time::Duration;
 
-/// One scene of this world's shape.
+/// Runs one scene for the world's shape.
 pub(crate) fn play(rng: &mut Rng, world: &mut World, plan: &Plan) {
     match plan.shape {
         Shape::Everything => {}
@@ -20,7 +21,8 @@ pub(crate) fn play(rng: &mut Rng, world: &mut World, plan: &Plan) {
     }
 }
 
-/// The power goes under an owner; while it takes its disk again, its people want it to leave, or more goes wrong.
+/// Cuts the disk's power. While the owner retakes the disk, it is asked to leave or hits another
+/// fault.
 fn power_cycle(rng: &mut Rng, world: &mut World) {
     let Some(owner) = world.believers().map(|node| node.number).next() else {
         return;
@@ -31,7 +33,7 @@ fn power_cycle(rng: &mut Rng, world: &mut World) {
     if rng.chance(300)
         && let Some(node) = world.node(owner)
     {
-        // Nothing of its own is on the disk then.
+        // The owner then has no registration on the disk.
         node.faults.push(("REGISTER".into(), Fault::NoPath));
     }
     let verb = *pick(
@@ -47,9 +49,9 @@ fn power_cycle(rng: &mut Rng, world: &mut World) {
     world.lose_power();
 }
 
-/// The guest of an owner stands still, clock and all, for so long that another owns the disk; then the power goes. It goes on,
-/// takes the disk again, reads another's epoch, and gives back. The mark of a hand-over, sent before, comes to its end
-/// meanwhile.
+/// Suspends the owner and its clock until another node owns the disk, then cuts the power. The old
+/// owner resumes, retakes the disk, reads the other node's epoch, and releases the disk. Meanwhile
+/// its earlier write of a parked mark completes.
 fn epoch_of_another(rng: &mut Rng, world: &mut World, plan: &Plan) {
     let owner = world.believers().find(|node| node.belief == Belief::Owner);
     let owner = owner.map(|node| node.number);
@@ -70,7 +72,7 @@ fn epoch_of_another(rng: &mut Rng, world: &mut World, plan: &Plan) {
     world.later(span.saturating_sub(before), owner, Ambush::PowerLoss);
 }
 
-/// What a win rests on goes on under it.
+/// Invalidates a SCSI-2 win while it is in progress.
 fn rivals(rng: &mut Rng, world: &mut World, plan: &Plan) {
     let contenders: Vec<u8> = world
         .nodes()
@@ -87,25 +89,26 @@ fn rivals(rng: &mut Rng, world: &mut World, plan: &Plan) {
         times.self_stop + times.challenge_wait.mul_f64(rng.below(600) as f64 / 1000.0),
     );
     match rng.below(6) {
-        // Its win is over before it knows; its RELEASE has no answer, and it is told to end while it may hold.
+        // The win expires unnoticed, the RELEASE is lost, and the node is asked to stop while it
+        // may still hold the disk.
         0 => {
             let verb = *pick(rng, &["REPORT", "TEST"]);
             lose(world, one, "RELEASE", Fault::LoseRequest);
             world.ambush(one, &[("CLEAR", too_long), (verb, Ambush::Release)]);
         }
-        // The same, and its RELEASE lasts beyond its rest.
+        // The win expires unnoticed, and the RELEASE outlasts the node's rest period.
         1 => {
             let rest = Ambush::Pause(times.challenge_wait * 2);
             world.ambush(one, &[("CLEAR", too_long), ("RELEASE", rest)]);
         }
-        // They take the disk at the same time, and are told to end meanwhile.
+        // All contenders take the disk at once, and are asked to stop while doing so.
         2 => {
             for number in contenders {
                 world.ambush(number, &[("RESERVE", Ambush::Release)]);
             }
         }
-        // The disk is reset right behind its RESERVE, and it stands still for a while; others, which are blind to resets, take
-        // the disk meanwhile.
+        // The disk is reset right after the node's RESERVE, and the node stalls. Other nodes, which
+        // miss resets, take the disk meanwhile.
         _ => {
             for number in contenders.into_iter().filter(|number| *number != one) {
                 world.eat_for(number, times.challenge_wait * 2);

@@ -1,23 +1,29 @@
-//! Several machines and a disk, as a script tells them.
+//! Runs several machines and a disk from a script.
 //!
 //! ```text
-//! world [standard|lio|tgt|hostile] [no-aptpl] [no-reset] [no-cts] [no-attentions] [no-abort]    a disk
-//! node N [options of `machine`]   a node of it
-//! start N...   kill N   restart N   restart-elsewhere N (on a new nexus)   restart-drained N (when the old one's writes have ended)
-//! node N as=M [options]  a copy of node M   serials N S    the next serials of node N begin there
-//! hold N D     the next write of node N stays in its host for so long
-//! release-behind N      a tool on its host gives the disk back
-//! pause N   resume N   stand-still N D (its clock too)   hungry N   park N   release N
+//! world [standard|lio|tgt|hostile] [no-aptpl] [no-reset] [no-cts] [no-attentions] [no-abort]
+//!                         creates the disk
+//! node N [options of `machine`]   adds a node
+//! node N as=M [options]   adds a clone of node M
+//! start N...   kill N   restart N
+//! restart-elsewhere N     restarts N on a new nexus
+//! restart-drained N       restarts N once the old process's writes have completed
+//! serials N S             N's next serials start at S
+//! hold N D                delays N's next write in its host by D
+//! release-behind N        a tool on N's host releases the disk
+//! pause N   resume N   hungry N   park N   release N
+//! stand-still N D         pauses N and its clock
 //! path N P down|up   login N P   late N D   slow N D   eats N
-//! fault N lose-request|lose-reply|late=D|slow=D VERB     for the next such command of node N
-//! power-loss   clear   reset   register K [careless] (by a stranger; without a word of APTPL)   reserve K   protect N
-//! linger D     how long an accepted write stays in the target's queue before it lands
-//! run D        what happens meanwhile: the events, but for `Defended`
-//! disk         who holds, who is registered
-//! before N     what node N knows of the owners before it
+//! fault N lose-request|lose-reply|late=D|slow=D VERB     affects N's next VERB command
+//! power-loss   clear   reset   reserve K   protect N
+//! register K [careless]   a foreign initiator registers; `careless` omits APTPL
+//! linger D                how long an accepted write waits in the target's queue
+//! run D                   runs for D and prints all events except `Defended`
+//! disk                    prints the holder and the registrations
+//! before N                prints what N knows about earlier owners
 //! ```
 //!
-//! Every checker runs after every step; a violation ends the script.
+//! Every checker runs after every step, and a violation ends the script.
 
 use crate::arbitration::disk::{Disk, Lacks};
 use crate::arbitration::faults::Fault;
@@ -30,7 +36,7 @@ use quorum_core::times::Profile;
 use scsi::logical_unit::Behaviour;
 use scsi::reservation::{ReservationType, Verb};
 
-/// A world, as a script tells it.
+/// A world driven by a script.
 pub struct Together {
     world: World,
     strangers: u32,
@@ -38,10 +44,10 @@ pub struct Together {
 }
 
 impl Together {
-    /// The disk.
+    /// Creates the world and its disk from a `world` command.
     ///
     /// # Errors
-    /// When the command cannot be understood.
+    /// Fails if the command is invalid.
     pub fn begin(command: &Command, guards: Guards) -> Result<Self, String> {
         let mut behaviour = Behaviour::Standard;
         let mut lacks = Lacks::default();
@@ -60,7 +66,7 @@ impl Together {
             }
         }
         let mut world = World::new(1, Disk::new(behaviour, 1, lacks));
-        // In a script somebody says whom it is claimed of.
+        // In scripts, this property applies only to the node named by `protect`.
         world.checkers.live_owner.void = true;
         Ok(Self {
             world,
@@ -69,10 +75,10 @@ impl Together {
         })
     }
 
-    /// What comes of a command.
+    /// Executes a command and returns its output.
     ///
     /// # Errors
-    /// When it cannot be understood, or a checker objects.
+    /// Fails if the command is invalid or a checker finds a violation.
     pub fn run(&mut self, command: &Command) -> Result<String, String> {
         self.obey(command)?;
         let mut text = std::mem::take(&mut self.world.timeline).join("\n");
@@ -243,9 +249,10 @@ impl Together {
     }
 }
 
-/// A configuration from a command's arguments; those that it does not know are handed back.
+/// Builds a configuration from a command's arguments, and returns the unrecognized ones with it.
+///
 /// # Errors
-/// When an argument has no such value.
+/// Fails if an argument has an invalid value.
 pub fn config(command: &Command, guards: Guards) -> Result<(Config, Vec<Argument>), String> {
     let mut mode = Mode::Persistent;
     let mut profile = Profile::Default;

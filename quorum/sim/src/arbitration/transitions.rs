@@ -1,15 +1,15 @@
-//! The transitions of the machines: which stage follows which.
+//! The stage transitions of the arbitration machines.
 //!
-//! A simulation counts them. The long run must take each of them many times, and none that is not here: so the table is
-//! what the machines do, and what was simulated is all of it.
+//! The long simulation must take every listed transition many times, and no other. This shows both
+//! that the table matches the machines and that the simulation covers all of it.
 
 use quorum_core::arbitration::Mode;
 use quorum_core::arbitration::Stage;
 
-/// From which stage to which.
+/// A pair of stages, as (from, to).
 pub type Transition = (Stage, Stage);
 
-/// Those of this protocol.
+/// Returns the transitions of a protocol.
 #[must_use]
 pub const fn of(mode: Mode) -> &'static [Transition] {
     match mode {
@@ -18,15 +18,15 @@ pub const fn of(mode: Mode) -> &'static [Transition] {
     }
 }
 
-/// Those that come once in a long run or so: no number is asked of these.
+/// Returns the transitions that occur about once per long run, and so have no minimum count.
 #[must_use]
 pub const fn rare(mode: Mode) -> &'static [Transition] {
     match mode {
         Mode::Persistent => &[
-            // Two at once, through `Held`: the settle time that is the only barrier is over in the moment in which the disk is
-            // taken again.
+            // Two transitions at once, via `Held`: the settle time, as the only barrier, ends just
+            // as the disk is retaken.
             (Stage::Retaking, Stage::Winning),
-            // Another has taken the disk between the owner's look and its next REGISTER.
+            // Another node took the disk between the owner's read and its next REGISTER.
             (Stage::RetakeRegistering, Stage::Deposed),
         ],
         Mode::Spc2 => &[],

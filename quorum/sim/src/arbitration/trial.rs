@@ -1,22 +1,22 @@
-//! What each guard changes: the same machine is given the same input without it, and what it does then is
-//! compared. A guard is *taken* when the machine without it would have done something else.
+//! Measures the effect of each guard by replaying an input with that guard disabled. A guard is
+//! *taken* if the machine then behaves differently.
 //!
-//! Trying is dear, so it is done for a sample: the first inputs of each kind in each stage, and then fewer and
-//! fewer of them.
+//! Trials are expensive, so they cover a sample: the first inputs of each kind in each stage, and a
+//! small fraction of the later ones.
 
 use crate::arbitration::counts::Counts;
 use quorum_core::arbitration::{Arbitration, Guard, Guards, Input, Output, Stage};
 use quorum_core::{Instant, Machine as _};
 use scsi::reservation::Answer;
 
-/// Kinds of inputs that are told apart.
+/// Number of distinct input kinds.
 const KINDS: usize = 22;
-/// Of one kind in one stage, so many are tried from the start.
+/// Number of initial inputs per kind and stage that are always tried.
 const FIRST: u64 = 64;
-/// And then one in so many.
+/// After the initial inputs, one input in this many is tried.
 const LATER: u64 = 1024;
 
-/// Which inputs have been seen how often.
+/// Input counts by stage and kind.
 #[derive(Clone, Debug)]
 pub struct Trials {
     seen: Vec<u64>,
@@ -31,14 +31,14 @@ impl Default for Trials {
 }
 
 impl Trials {
-    /// Is this one tried?
+    /// Counts an input, and returns `Some` if it is part of the sample.
     pub(crate) fn wants(&mut self, stage: Stage, input: &Input) -> Option<()> {
         let seen = &mut self.seen[stage as usize * KINDS + kind(input)];
         *seen += 1;
         (*seen <= FIRST || seen.is_multiple_of(LATER)).then_some(())
     }
 
-    /// Tries the input without each guard.
+    /// Replays the input with each guard disabled in turn.
     pub(crate) fn try_each_guard(
         &self,
         before: &Arbitration,

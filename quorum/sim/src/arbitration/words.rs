@@ -1,4 +1,5 @@
-//! Text for scripts and timelines: keys as `node.serial`, events, verbs and answers in a few words.
+//! Compact text forms of keys (`node.serial`), events, verbs and responses, for scripts and
+//! timelines.
 
 use quorum_core::arbitration::{ClusterTag, Event, KeyParts, NodeNumber, Output, Refused, Stopped};
 use scsi::reservation::{
@@ -7,13 +8,13 @@ use scsi::reservation::{
 use std::fmt::Write as _;
 use std::time::Duration;
 
-/// The cluster of every script.
+/// The cluster tag used by all scripts.
 pub const CLUSTER: ClusterTag = ClusterTag::from_bits(0x00c1_0c10);
 
-/// `1.7` is node 1's key with serial 7; `x2a` is a foreign key.
+/// Parses a key. `1.7` is node 1's key with serial 7, and `x2a` is a foreign key.
 ///
 /// # Errors
-/// When it is no key.
+/// Fails if `word` is not a valid key.
 pub fn key(word: &str) -> Result<Key, String> {
     let bad = || format!("not a key: {word}");
     if let Some(hex) = word.strip_prefix('x') {
@@ -29,7 +30,7 @@ pub fn key(word: &str) -> Result<Key, String> {
     .encode())
 }
 
-/// A key as [`key`] reads it.
+/// Formats a key in the syntax of [`key`].
 pub fn key_word(key: Key) -> String {
     match KeyParts::decode(key) {
         Some(parts) if parts.cluster == CLUSTER => format!("{}.{}", parts.node.0, parts.serial),
@@ -41,18 +42,18 @@ fn optional(key: Option<Key>) -> String {
     key.map_or_else(|| "none".into(), key_word)
 }
 
-/// A type by its name.
+/// Parses a reservation type.
 ///
 /// # Errors
-/// When there is none.
+/// Fails if the name is unknown.
 pub fn kind(word: &str) -> Result<ReservationType, String> {
     ReservationType::from_name(word).ok_or_else(|| format!("not a type: {word}"))
 }
 
-/// `29/03`.
+/// Parses a unit attention such as `29/03`.
 ///
 /// # Errors
-/// When it is no attention.
+/// Fails if `word` is malformed.
 pub fn attention(word: &str) -> Result<Attention, String> {
     let bad = || format!("not an attention: {word}");
     let (asc, ascq) = word.split_once('/').ok_or_else(bad)?;
@@ -60,10 +61,10 @@ pub fn attention(word: &str) -> Result<Attention, String> {
     Ok(Attention::new(byte(asc)?, byte(ascq)?))
 }
 
-/// `20ms`, `2s`.
+/// Parses a duration such as `20ms` or `2s`.
 ///
 /// # Errors
-/// When it is no duration.
+/// Fails if `word` is malformed.
 pub fn duration(word: &str) -> Result<Duration, String> {
     let bad = || format!("not a duration: {word}");
     if let Some(number) = word.strip_suffix("ms") {
@@ -73,12 +74,12 @@ pub fn duration(word: &str) -> Result<Duration, String> {
     Ok(Duration::from_secs(number.parse().map_err(|_| bad())?))
 }
 
-/// Whole milliseconds.
+/// Formats a duration in whole milliseconds.
 pub fn ms(span: Duration) -> String {
     format!("{}ms", span.as_millis())
 }
 
-/// Who holds.
+/// Formats the holder of a reservation.
 pub fn holder_word(held: Option<Reservation>) -> String {
     match held {
         None => "nobody".into(),
@@ -86,7 +87,7 @@ pub fn holder_word(held: Option<Reservation>) -> String {
     }
 }
 
-/// Who is registered.
+/// Formats the registered keys.
 pub fn registrations_word(registrations: &[Registration]) -> String {
     let mut words: Vec<_> = registrations.iter().map(|one| key_word(one.key)).collect();
     words.sort();
@@ -97,7 +98,7 @@ pub fn registrations_word(registrations: &[Registration]) -> String {
     }
 }
 
-/// A verb with its keys.
+/// Formats a verb with its keys.
 pub fn verb_word(verb: &Verb) -> String {
     let mut word = verb.name().to_string();
     match verb {
@@ -136,7 +137,7 @@ pub fn verb_word(verb: &Verb) -> String {
     word
 }
 
-/// An event.
+/// Formats an event.
 pub fn event_word(event: &Event) -> String {
     match event {
         Event::Found {
@@ -223,7 +224,7 @@ pub fn event_word(event: &Event) -> String {
     }
 }
 
-/// Why a machine stands still.
+/// Formats the reason why a machine stopped.
 pub fn stopped_word(stopped: &Stopped) -> String {
     match stopped {
         Stopped::NotTaken { holder } => format!("not taken, held by {}", holder_word(*holder)),
@@ -254,7 +255,7 @@ fn refused_word(refused: &Refused) -> String {
     }
 }
 
-/// An output of a machine.
+/// Formats a machine's output.
 pub fn output_word(output: &Output) -> String {
     match output {
         Output::Perform { id, path, verb, .. } => {
@@ -268,7 +269,7 @@ pub fn output_word(output: &Output) -> String {
     }
 }
 
-/// What came back.
+/// Formats the response to a command.
 pub fn answer_word(answer: &Answer) -> String {
     match answer {
         Answer::Done(Reply::Good) => "good".into(),

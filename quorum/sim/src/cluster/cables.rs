@@ -1,10 +1,11 @@
-//! The cables of hosts: without them a host reaches nobody, and its kernel says so at once. The way to the disks is another one.
+//! Simulates network cables. An unplugged host reaches no peer, and its kernel reports that
+//! immediately. Disk access uses a separate path.
 
 use super::World;
 use std::collections::BTreeSet;
 
 impl World {
-    /// This host loses the links of all its networks.
+    /// Takes down all of a host's network links.
     pub(super) fn unplug(&mut self, number: u8) {
         let others: Vec<u8> = self.hosts.keys().copied().collect();
         let others: Vec<u8> = others.into_iter().filter(|one| *one != number).collect();
@@ -14,7 +15,7 @@ impl World {
         self.tell_of_cables(number);
     }
 
-    /// Its networks have their links again. Those of the others are as they were.
+    /// Restores a host's links. Other unplugged hosts stay unplugged.
     pub(super) fn plug_in(&mut self, number: u8) {
         if !self.unplugged.remove(&number) {
             return;
@@ -29,14 +30,14 @@ impl World {
         self.tell_of_cables(number);
     }
 
-    /// Every host has its links.
+    /// Marks every host as plugged in.
     pub(super) fn plug_all_in(&mut self) {
         for number in std::mem::take(&mut self.unplugged) {
             self.tell_of_cables(number);
         }
     }
 
-    /// Its service hears from the kernel whether a network leads here.
+    /// Reports the kernel's link state to a host's service.
     pub(super) fn tell_of_cables(&mut self, number: u8) {
         let works = !self.unplugged.contains(&number);
         self.with(number, |node, now| node.reached(now, works));

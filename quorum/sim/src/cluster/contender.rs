@@ -1,4 +1,5 @@
-//! The driver of arbitration on each host: the shipped machine, a new one for each term, when the shipped [`Contention`] says so.
+//! Drives arbitration on each host. The production [`Contention`] decides when to start a new
+//! arbitration machine, one per term.
 
 use super::World;
 use super::step::Step;
@@ -18,9 +19,9 @@ pub(super) struct Sent {
     term: u64,
     id: CommandId,
     verb: Verb,
-    /// By the node's clock.
+    /// The send time, by the node's clock.
     sent_at: Instant,
-    /// Nobody hears of it in time.
+    /// Whether the command times out without a response.
     late: bool,
 }
 
@@ -36,7 +37,7 @@ impl World {
         self.contend(number, slot, |contention, _| contention.order(order));
     }
 
-    /// Calls the contention of a slot, and carries out what it wants.
+    /// Calls `act` on a slot's `Contention` and executes the resulting steps.
     fn contend(&mut self, number: u8, slot: Slot, act: impl FnOnce(&mut Contention, Instant)) {
         let now = self.shows(number);
         let Some(one) = self.slot(number, slot) else {
@@ -91,7 +92,7 @@ impl World {
         let (now, marks) = (self.shows(number), self.key_marks(number));
         let (times, mode) = (self.times.arbitration, self.mode);
         let slots = &mut self.host(number).slots;
-        // A host has one way to each disk, and whoever gives it back still uses that.
+        // A host has one nexus per disk, and an arbiter that is releasing the disk still uses it.
         let disk = slots.all[&slot].disk;
         let mut others = slots.all.values();
         if others.any(|other| other.disk == disk && other.machine.is_some()) {
@@ -119,7 +120,7 @@ impl World {
         self.arbiter(number, slot, Input::Fed);
     }
 
-    /// The service passes the marks for its keys to its arbiters whenever it has run.
+    /// Passes the current key marks to a node's arbiters, as the service does after each iteration.
     pub(super) fn pass_marks(&mut self, number: u8) {
         let marks = self.key_marks(number);
         let slots = self.host(number).slots.all.values_mut();
@@ -136,7 +137,7 @@ impl World {
         self.hosts[&number].slots.all.keys().copied().collect()
     }
 
-    /// Whoever the arbiters serve is alive; and their timers.
+    /// Feeds a node's arbiters and fires their due timers.
     pub(super) fn tend_arbiters(&mut self, number: u8) {
         let now = self.shows(number);
         let often = self.times.arbitration.self_stop / 4;
@@ -159,7 +160,7 @@ impl World {
         }
     }
 
-    /// The host has stood still.
+    /// Reports a host stall to a node's arbiters.
     pub(super) fn arbiters_have_stalled(&mut self, number: u8) {
         for slot in self.slots_of(number) {
             self.arbiter(number, slot, Input::Stalled);
@@ -249,7 +250,7 @@ impl World {
         }
         if reply_is_lost {
             self.count("fault: command without an end");
-            // It takes effect at any point, also long after its sender has given it up.
+            // The command may take effect at any time, even long after its timeout.
             let late = self.rng.below(1500);
             self.later(Duration::from_millis(late), Step::Effect(sent));
         } else if !lost {
@@ -257,7 +258,7 @@ impl World {
         }
     }
 
-    /// A command reaches the disk.
+    /// Executes a command that has reached the disk.
     pub(super) fn take_effect(&mut self, sent: Sent) {
         let unit = &mut self.disks[sent.disk].unit;
         let exchange = unit.perform(nexus(sent.number), &sent.verb);
@@ -277,7 +278,7 @@ impl World {
 
     fn hear_arbiter(&mut self, number: u8, slot: Slot, event: Event) {
         match &event {
-            // The service is not woken for them either.
+            // The real service is not woken for these events either.
             Event::Defended { .. } => return,
             Event::Held { key, .. } => self.holds(number, slot, *key),
             Event::Retaken { key } => self.holds(number, slot, Some(*key)),
@@ -325,7 +326,7 @@ impl World {
         }
     }
 
-    /// A command there and back.
+    /// Draws the round-trip time of a disk command.
     fn disk_trip(&mut self) -> Duration {
         let most = u64::try_from(self.times.arbitration.round_trip.as_micros()).unwrap_or(0);
         Duration::from_micros(200 + self.rng.below(most * 9 / 10))

@@ -1,8 +1,8 @@
-//! What a change of the log is, for who counts.
+//! Classifies log records for the statistics.
 
 use quorum_core::database::{Effect, Transaction, What};
 
-/// Does a group go to another node, since its own was lost?
+/// Returns whether the transaction reassigns a group because its node was lost.
 pub(super) fn is_failover(transaction: &Transaction) -> bool {
     let names_node =
         |effect: &Effect| matches!(effect, Effect::Set(key, _) if key.as_str().ends_with("/node"));

@@ -1,4 +1,5 @@
-//! The disks of a world. One of them is the quorum disk, and each log tells by its last record whether that is this one.
+//! The disks of a world. The last record of each log shows whether its disk is the current quorum
+//! disk.
 
 use super::World;
 use super::contender::nexus;
@@ -16,15 +17,17 @@ pub(super) struct QuorumDisk {
     pub(super) wwid: String,
     pub(super) unit: Disk,
     pub(super) log: Port,
-    /// The cluster was begun anew elsewhere: whatever is written here counts no more.
+    /// Whether the cluster was recovered onto another disk, so that writes to this one no longer
+    /// count.
     pub(super) is_former: bool,
-    /// It alone answers none of these hosts.
+    /// The hosts to which this particular disk does not respond.
     pub(super) silent: BTreeSet<u8>,
-    /// The last record that a new holder has found in the epoch that was then claimed here. A later claim does not undo that.
+    /// The last record that a new holder found in the epoch that had claimed this disk. A later
+    /// claim does not reset it.
     pub(super) had_unclaimed: Position,
-    /// The last records of the logs that were wiped here, each in the epoch that was claimed.
+    /// The last record of each log wiped from this disk, if it belonged to the claimed epoch.
     pub(super) had_before_wipes: Vec<Position>,
-    /// Until then a request for a set of this disk alone may be under way.
+    /// The time until which a request to use only this disk may be in flight.
     pub(super) wanted_alone_until: Instant,
 }
 
@@ -46,7 +49,7 @@ impl QuorumDisk {
         }
     }
 
-    /// The last record of the log, unless a later epoch has claimed the disk.
+    /// Returns the log's last position, unless a later epoch has claimed the disk.
     pub(super) fn unclaimed_end(&self) -> Option<Position> {
         let log = self.log.look()?;
         let last = log.database.position();
@@ -55,14 +58,14 @@ impl QuorumDisk {
 }
 
 impl World {
-    /// Does this disk leave the host without an answer?
+    /// Returns whether the disk is unresponsive to the host.
     pub(super) fn is_silent(&self, disk: usize, number: u8) -> bool {
         self.silent.contains(&number)
             || self.disks[disk].silent.contains(&number)
             || self.is_out_of_reach(disk, number)
     }
 
-    /// Every disk answers everybody.
+    /// Makes every disk respond to every host.
     pub(super) fn all_disks_answer(&mut self) {
         self.silent.clear();
         for disk in &mut self.disks {
@@ -74,13 +77,13 @@ impl World {
         self.disks.iter().position(|disk| disk.wwid == wwid)
     }
 
-    /// The disk that this database names as the quorum disk.
+    /// Returns the index of the quorum disk named in `database`.
     pub(super) fn quorum_disk_of(&self, database: &Database) -> usize {
         let wwid = database.views().cluster.disk.as_deref();
         wwid.and_then(|wwid| self.disk_named(wwid)).unwrap_or(0)
     }
 
-    /// The one that counts.
+    /// Returns the index of the current quorum disk.
     pub(super) fn quorum_disk(&self) -> usize {
         self.quorum_disk_of(&self.truth.database)
     }
@@ -95,8 +98,9 @@ impl World {
         self.disks[disk].unit.lose_power();
     }
 
-    /// Somebody on this host is about to ask for this quorum disk, and makes an empty log there first, unless the copy of that host says
-    /// that the disk is used already. False when there is no owner who could go there, or the disk is somebody's and refuses that.
+    /// Creates an empty log on a disk before an operator requests it as the quorum disk, unless the
+    /// host's replica shows that it is already in use. Returns false if there is no owner to make
+    /// the move, or if the disk is reserved.
     pub(super) fn prepare_disk(&mut self, number: u8, place: &DiskPlace) -> bool {
         self.goes_places = true;
         let host = &self.hosts[&number];

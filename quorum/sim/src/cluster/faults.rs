@@ -1,25 +1,29 @@
-//! What may go wrong in a cluster, and what people do to it meanwhile.
+//! The faults and operator actions that are injected into a cluster.
 //!
-//! | fault | what it is |
-//! |---|---|
-//! | service ends, host dies | the process alone, or with everything that runs on the host |
-//! | restart | from the file as it is, from an older one, or without one |
-//! | stall | the service and its arbiter do nothing for up to two leases; their monitors freeze what they run |
-//! | one way cut, link cut, network split | nothing passes one way, both ways, between two parts |
-//! | cables out | in some worlds: no network leads to a host, whose kernel says so; it reaches the disks |
-//! | silent disk | for all hosts, or for one |
-//! | reset, power loss | of the quorum disk |
-//! | lost writes | the disk loses records that it had acknowledged, in the instant in which their owner dies |
-//! | command without an end | it takes effect at any point, and nobody hears of it |
-//! | resource fails | by itself |
-//! | grant comes again | in some worlds: the last one of another owner, just before a node hears that the disk is its own |
-//! | memory goes wrong | in some worlds: a bit of what a service has in memory turns over, in a value of an application |
-//! | one silent disk | in some worlds: the present quorum disk alone, or the one that is wanted |
-//! | another quorum disk | in some worlds: somebody wants one, or the present one after all |
-//! | machine joins, node leaves, node is evicted | as people want it |
+//! * Service exit or host death: only the process dies, or everything on the host.
+//! * Restart: from the current replica file, an older one, or none.
+//! * Stall: the service and its arbiter pause for up to two leases, and the monitors freeze their
+//!   groups.
+//! * Network cut: one direction of a link, both directions, or a partition into two parts.
+//! * Unresponsive disk: for all hosts or for one.
+//! * Reset or power loss of the quorum disk.
+//! * Lost writes: the disk loses acknowledged records at the moment that their owner dies.
+//! * Command without a response: it may take effect at any time.
+//! * Spontaneous failure of a resource.
+//! * Membership changes by an operator: join, leave and evict.
 //!
-//! What does not happen: a whole host that stands still with everything on it. Past its lease it runs its groups for an
-//! instant when it wakes, and only a watchdog keeps it from that.
+//! Only some worlds have these:
+//!
+//! * Unplugged cables: a host loses all networks and its kernel reports that, but it still reaches
+//!   the disks.
+//! * Duplicate grant: another owner's last grant arrives again just before a node learns that it
+//!   holds the disk.
+//! * Memory corruption: a bit flips in an application value in a service's memory.
+//! * One unresponsive disk: only the current quorum disk, or only the requested one.
+//! * Disk change: an operator requests another quorum disk, or reverts to the current one.
+//!
+//! Suspending a whole host is not simulated. If such a host wakes after its lease has expired, it
+//! runs its groups for an instant, which only a watchdog can prevent.
 
 use super::World;
 use super::checkers::Excuse;
@@ -39,7 +43,7 @@ impl World {
         self.hosts.keys().copied().collect()
     }
 
-    /// One thing goes wrong, or is mended, or is asked for.
+    /// Injects one random fault, repair or request.
     pub(super) fn strike(&mut self, rng: &mut Rng) {
         let all = self.all();
         let mut pick = || all[usize::try_from(rng.below(all.len() as u64)).unwrap_or(0)];
@@ -97,7 +101,7 @@ impl World {
         }
     }
 
-    /// The cables of a host are pulled out, or plugged in again.
+    /// Unplugs a host's cables, or plugs them back in.
     pub(super) fn pull_cables(&mut self, number: u8) {
         if self.unplugged.contains(&number) {
             self.plug_in(number);
@@ -106,7 +110,8 @@ impl World {
         }
     }
 
-    /// Somebody wants another quorum disk now and then, or the present one after all; and one disk alone falls silent.
+    /// Occasionally requests another quorum disk, reverts to the current one, or makes a single
+    /// disk unresponsive.
     pub(super) fn wander(&mut self, rng: &mut Rng) {
         let all = self.all();
         let on = all[usize::try_from(rng.below(all.len() as u64)).unwrap_or(0)];
@@ -147,7 +152,7 @@ impl World {
         fault(self);
     }
 
-    /// A bit of what this service has in memory turns over. Somebody writes to the same key, and so meets it.
+    /// Flips a bit in a service's memory, and then writes to the same key to expose the corruption.
     pub(super) fn spoil_memory(&mut self, number: u8) {
         let key = Key::of(&["apps", "memory"]).expect("these are names");
         let Some(node) = &mut self.host(number).node else {
@@ -162,8 +167,8 @@ impl World {
         self.ask_for(number, Verb::SetConfig { entries });
     }
 
-    /// This node is about to hear that the disk is its own, and its last grant may come once more just before that. Then it follows
-    /// that owner again, and wants the disk no more.
+    /// Randomly redelivers a node's last grant just before it learns that it holds the disk. The
+    /// node then follows the old owner again and stops contending.
     pub(super) fn grant_again(&mut self, number: u8) {
         let chance = self.chances.grant_again;
         if chance == 0 || !self.rng.chance(chance) {
@@ -187,7 +192,8 @@ impl World {
     }
 
     fn restart(&mut self, rng: &mut Rng, number: u8) {
-        // A machine that was invited has no service before it is admitted. It would look for its old life on the disks of that.
+        // An invited machine runs no service until it is admitted. Otherwise it would search the
+        // disks of its former membership.
         if self.goes_places && self.people.invited.values().any(|one| *one == number) {
             return;
         }
@@ -204,18 +210,18 @@ impl World {
         self.befalls(name, |world| world.start(number, file));
     }
 
-    /// The power of the disk and of its owner goes, and the disk had not written everything that it had acknowledged.
+    /// Cuts power to the disk and its owner before the disk has persisted all acknowledged writes.
     pub(super) fn lose_last_writes(&mut self, writes: usize) {
         let owner = self.all().into_iter().find_map(|number| {
             let host = &self.hosts[&number];
             let held = host.single_disk()?;
-            // Whoever reads where the cluster has gone writes nothing there.
+            // A node that holds an old disk only to find the new one writes nothing to it.
             let is_at_it = held.disk == self.quorum_disk();
             let is_owner = matches!(host.standing, Standing::Gathering | Standing::Owner);
             let proved = held.is_proved(self.shows(number));
             (proved && (is_at_it || is_owner)).then_some((number, held.disk))
         });
-        // The set's own faults are in `sets`.
+        // The faults for disk sets are in `sets`.
         let Some((owner, disk)) = owner.filter(|_| !self.has_set) else {
             return;
         };
@@ -227,7 +233,7 @@ impl World {
                 return world.checkers.blame(world.now, text);
             };
             let last = left.position();
-            // The cluster has come to this disk a moment ago, and there is nothing to lose on it yet.
+            // The cluster has only just moved to this disk, so there is nothing to lose yet.
             if last == Position::START || world.quorum_disk_of(&left) != disk {
                 return;
             }
@@ -239,7 +245,7 @@ impl World {
         });
     }
 
-    /// An operator does something on one node, mostly about another.
+    /// Runs a random operator command on node `on`, usually concerning node `about`.
     fn operate(&mut self, rng: &mut Rng, on: u8, about: u8) {
         let group = GROUPS[usize::try_from(rng.below(GROUPS.len() as u64)).unwrap_or(0)].to_owned();
         let node = node_name(about);
@@ -268,14 +274,15 @@ impl World {
         }
     }
 
-    /// The first machine that belongs to no cluster is invited: it gets the first free number, which is its own.
+    /// Invites the first machine outside the cluster. It gets the lowest free node number, which
+    /// equals its host number.
     pub(super) fn invite(&mut self, on: u8) {
         let outside = self.all().into_iter().find(|number| !self.belongs(*number));
         let Some(number) = outside else { return };
         if self.people.invited.values().any(|one| *one == number) || self.needs_disk_of(number) {
             return;
         }
-        // Whatever it was before, it has been cleared away.
+        // Erase the machine's earlier state.
         self.kill(number);
         if let Some(disk) = self
             .disk_of(number)

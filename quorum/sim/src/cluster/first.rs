@@ -1,4 +1,4 @@
-//! The log of a cluster that exists: its nodes are admitted, and some groups are wanted.
+//! Builds the initial log of an established cluster, with admitted nodes and some wanted groups.
 
 use quorum_core::change::{Change, NewResource, Setting, Verb};
 use quorum_core::database::{Database, Effect, Key, Transaction, What};
@@ -7,15 +7,15 @@ use quorum_core::level::Level;
 use quorum_core::placement::Seen;
 
 pub(super) const CLUSTER: ClusterId = ClusterId([7; 16]);
-/// The groups of every cluster here.
+/// The groups of every simulated cluster.
 pub(super) const GROUPS: [&str; 4] = ["mail", "news", "web", "wiki"];
 
-/// What a node is called: `a` is the first.
+/// Returns a node's name. Node 1 is `a`.
 pub(super) fn node_name(number: u8) -> String {
     char::from(b'a' + (number - 1) % 26).to_string()
 }
 
-/// A machine becomes a node.
+/// Returns the request that admits a machine as a node.
 pub(super) fn admission(number: u8) -> Verb {
     Verb::AdmitNode {
         node: node_name(number),
@@ -25,7 +25,7 @@ pub(super) fn admission(number: u8) -> Verb {
     }
 }
 
-/// The database of a cluster of so many nodes, with these groups.
+/// Builds the database of a cluster with `nodes` nodes and the given groups.
 pub(super) fn database(nodes: u8, groups: &[&str], level: Level) -> Database {
     let mut database = Database::new();
     let create = Verb::CreateCluster {
@@ -64,7 +64,7 @@ pub(super) fn database(nodes: u8, groups: &[&str], level: Level) -> Database {
     database
 }
 
-/// That of the key of each host.
+/// Returns the fingerprint of a host's key.
 pub(super) fn fingerprint(node: u8) -> String {
     format!("{node:02x}").repeat(32)
 }

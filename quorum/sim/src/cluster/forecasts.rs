@@ -1,4 +1,4 @@
-//! Forecasts are true: each is compared with what happens when its failure is played.
+//! Tests each forecast against the outcome of simulating its failure.
 
 use super::World;
 use super::first::{GROUPS, node_name};
@@ -22,7 +22,7 @@ const SETTLE: Duration = Duration::from_secs(15);
 /// The number of the witness's disk.
 const WITNESS: u8 = 6;
 
-/// The networks, each by the third byte of its addresses.
+/// The networks, identified by the third byte of their addresses.
 const LAN: u8 = 0;
 const HEART: u8 = 1;
 
@@ -48,7 +48,7 @@ fn cluster(seed: u64, nodes: u8, is_hosted: bool, has_witness: bool) -> World {
     world
 }
 
-/// What the monitors really run.
+/// Returns where the groups actually run, according to the monitors.
 fn places(world: &World) -> Places {
     let hosts = world.hosts.iter();
     let running = hosts.flat_map(|(number, host)| {
@@ -58,7 +58,7 @@ fn places(world: &World) -> Places {
     running.collect()
 }
 
-/// Where the owner expects the groups to run after this.
+/// Returns where the owner expects the groups to run after `what`.
 fn forecast(world: &World, owner: u8, what: &WhatIf) -> Places {
     let node = world.hosts[&owner].node.as_ref().expect("the owner runs");
     let first = || DiskSet::of(vec![place("wwid-1")]);
@@ -116,7 +116,7 @@ fn every_forecast_of_a_node_failure_comes_true() {
     );
 }
 
-/// Names two networks. All nodes are in `lan`, and these are also in `heart`.
+/// Configures two networks: `lan` with all nodes, and `heart` with those in `in_heart`.
 fn wire(world: &mut World, in_heart: &BTreeSet<u8>) {
     for (name, network) in [("lan", LAN), ("heart", HEART)] {
         let (network, prefix) = (name.to_owned(), format!("{}/24", address(network, 0)));
@@ -131,7 +131,7 @@ fn wire(world: &mut World, in_heart: &BTreeSet<u8>) {
     world.run(SETTLE);
 }
 
-/// Takes `lan` from one node, or from all.
+/// Disconnects one node, or all nodes, from `lan`.
 fn fail_lan(world: &mut World, in_heart: &BTreeSet<u8>, only: Option<u8>) {
     let all = world.all();
     for node in only.map_or_else(|| all.clone(), |only| vec![only]) {
@@ -146,8 +146,8 @@ fn fail_lan(world: &mut World, in_heart: &BTreeSet<u8>, only: Option<u8>) {
     world.relink_all_soon();
 }
 
-/// Compares a forecast with what happened. If groups leave several nodes at once, the order in which
-/// their leases end decides which survivor gets which of them, and that is not compared.
+/// Compares a forecast with what happened. If groups leave several nodes at once, the order in
+/// which their leases end decides which survivor gets which of them, and that is not compared.
 fn assert_came_true(before: &Places, expected: &Places, found: &Places, case: &str) {
     let leaving = before
         .iter()
@@ -163,7 +163,7 @@ fn assert_came_true(before: &Places, expected: &Places, found: &Places, case: &s
     }
 }
 
-/// Pauses a node, and compares that with its forecast.
+/// Pauses a node, and compares the outcome with the forecast.
 fn pause(world: &mut World, number: u8, seed: u64) {
     let owner = world.owner().expect("a healthy cluster has an owner");
     let verb = Verb::PauseNode {
@@ -194,7 +194,7 @@ fn every_forecast_of_a_pause_or_a_network_failure_comes_true() {
         let (is_hosted, has_witness) = (seed / 4 % 3 > 0, seed / 4 % 3 > 1);
         let mut world = cluster(seed, nodes, is_hosted, has_witness);
         let all = world.all();
-        // An owner that keeps a link and loses the others is the rare case, so it gets help.
+        // Bias towards the rare case of an owner that keeps a link but loses its peers.
         let is_in = |node: &u8| {
             rng.chance(if world.owner() == Some(*node) {
                 750

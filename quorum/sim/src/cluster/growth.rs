@@ -1,4 +1,5 @@
-//! What a change, a join and a failover cost in clusters of more and more nodes, when nothing else goes wrong.
+//! Measures how the cost of a change, a join and a failover scales with the size of an otherwise
+//! healthy cluster.
 
 use super::World;
 use super::first::{GROUPS, node_name};
@@ -9,35 +10,36 @@ use quorum_core::change::Verb;
 use quorum_core::times::{ClusterTimes, Profile};
 use std::time::Duration;
 
-/// How long something took, and what was sent on the connections between nodes meanwhile.
+/// The duration and network traffic of one operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Cost {
-    /// Messages, beside the heartbeats and their answers.
+    /// Number of messages between nodes, excluding heartbeats and their replies.
     pub messages: u64,
-    /// From the question to the last answer, or from the loss until everything runs.
+    /// Time from the request to the last reply, or from a node's loss until all groups run.
     pub took: Duration,
 }
 
 /// The costs in a cluster of one size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Growth {
-    /// So many nodes.
+    /// Number of nodes.
     pub nodes: u8,
-    /// Heartbeats, grants and promises in a second.
+    /// Heartbeats, grants and promises per second.
     pub datagrams: u64,
-    /// A change that is asked for on a member, until it is everywhere.
+    /// The cost of a change requested on a member, until it is applied everywhere.
     pub update: Cost,
-    /// A machine is invited, until it may run groups.
+    /// The cost of a join, from the invitation until the node may run groups.
     pub join: Cost,
-    /// The host of a member dies, until its groups run elsewhere.
+    /// The cost of a failover, from a member's death until its groups run elsewhere.
     pub failover: Cost,
 }
 
-/// So long anything may take at the most.
+/// Timeout for each measured operation.
 const PATIENCE: Duration = Duration::from_mins(1);
 
 impl Growth {
-    /// Measures a cluster that has so many nodes in the end, from 2 on. None when something never came to its end.
+    /// Measures a cluster whose final size is `nodes`, which must be at least 2. Returns `None` if
+    /// an operation times out.
     #[must_use]
     pub fn of(nodes: u8) -> Option<Self> {
         let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
@@ -80,7 +82,7 @@ impl Growth {
         let lost = (1..=nodes).filter(|number| *number != owner).find(runs);
         let lost = match lost {
             Some(lost) => lost,
-            // Nobody moves a group to a node only because it is new.
+            // Groups do not move to a new node automatically.
             None => {
                 let to = (1..=nodes).find(|number| *number != owner)?;
                 let verb = Verb::MoveGroup {

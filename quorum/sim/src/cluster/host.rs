@@ -1,4 +1,4 @@
-//! One host: a node's service, its files, its clock, and what runs beside it.
+//! A simulated host: a node's service, files, clock and monitors.
 
 use super::checkers::Silence;
 use super::monitors::Monitors;
@@ -15,63 +15,64 @@ use quorum_core::tenancy::custody::{self, Custody, LastSet, Slot, Start};
 use quorum_core::update::Copy;
 use std::collections::VecDeque;
 
-/// So many states of its file are remembered, each of which a restart may find.
+/// Number of versions of the replica file that are kept. A restart may find any of them.
 const FILES: usize = 4;
 
-/// What a host knows of the quorum disk beside the database.
+/// A host's record of the quorum disk, stored outside the database.
 #[derive(Clone, Default)]
 pub(super) struct Seat {
-    /// Which of the world's disks it is.
+    /// The disk's index in the world.
     pub(super) disk: usize,
-    /// Its name, if the cluster has come to it from another one.
+    /// The disk's WWID, if the cluster moved to it from another disk.
     pub(super) wwid: Option<String>,
 }
 
 pub(super) struct Host {
     pub(super) clock: Clock,
     pub(super) node: Option<Node>,
-    /// How many services of it there have been.
+    /// Number of incarnations of the service so far.
     pub(super) life: u64,
-    /// What the node was at the last look.
+    /// The node's role at the last check.
     pub(super) standing: Standing,
-    /// Where its copy was at the last look.
+    /// The replica's standing at the last check.
     pub(super) place: Place,
-    /// The same, at the last look of the checker for sets of disks.
+    /// The replica's position when the disk set checker last ran.
     pub(super) checked: Position,
-    /// When its service has started, by the world's time.
+    /// The world time at which the service started.
     pub(super) started_at: Instant,
-    /// The highest epoch that it tells others.
+    /// The highest epoch that the node has announced.
     pub(super) epoch: Epoch,
     pub(super) silence: Silence,
-    /// The last grant that has come, and from whom.
+    /// The last grant received, with its sender.
     pub(super) granted: Option<(u8, Datagram)>,
-    /// Its monitors silence processes by signals, which takes longer.
+    /// Whether the monitors freeze processes with signals, which takes longer.
     pub(super) by_signals: bool,
-    /// A script has let its copy go wrong so that everybody sees it: two copies differ then.
+    /// Whether a script has corrupted the replica detectably, so that it differs from the others.
     pub(super) is_rotten: bool,
-    /// A bit has turned over in the memory of its service, and its copy may not hold what its records gave.
+    /// Whether a bit has flipped in the service's memory, so that the replica may not match its
+    /// records.
     pub(super) is_spoilt: bool,
-    /// The copy of the database that its file has, and those that it had before: the youngest last.
+    /// The versions of the replica file, oldest first.
     pub(super) files: VecDeque<Copy>,
-    /// The other nodes, as it was told when it joined.
+    /// The peers that the node learned of when it joined.
     pub(super) known: Vec<NodeNumber>,
-    /// Its service stands still until then, by the world's time; its monitors do not.
+    /// The world time at which the service's stall ends. Monitors keep running during a stall.
     pub(super) stalled_until: Option<Instant>,
-    /// Since when it does, or last did.
+    /// The start of the current or last stall.
     pub(super) stalled_at: Instant,
-    /// What has come to it meanwhile.
+    /// The events that arrived during the stall.
     pub(super) held_back: Vec<Step>,
     pub(super) slots: Slots,
-    /// What its node does with them.
+    /// The quorum disk manager, which controls the slots.
     pub(super) custody: Custody,
-    /// Where its service begins when it starts.
+    /// The disk that the service uses at startup.
     pub(super) seat: Seat,
-    /// The set of disks that its copy has last named.
+    /// The last disk set named in the replica.
     pub(super) set: Option<LastSet>,
-    /// The note that it has given its disks up for a recovery.
+    /// The persistent record that the node has given up its disks for a recovery.
     pub(super) given_up: Option<u64>,
     pub(super) monitors: Monitors,
-    /// When it is looked after next, by the world's time.
+    /// The world time of the host's next poll.
     pub(super) wakes_at: Option<Instant>,
 }
 
@@ -106,7 +107,7 @@ impl Host {
         }
     }
 
-    /// Its service is about to start.
+    /// Initializes the quorum disk manager for a starting service.
     pub(super) fn begin_at_its_disk(&mut self, guards: custody::Guards) {
         let start = Start {
             came_to: self.seat.wwid.clone(),
@@ -118,32 +119,35 @@ impl Host {
         self.slots.add(Slot::FIRST, self.seat.disk);
     }
 
-    /// What it takes for the single quorum disk; none when its service does not run, or the cluster has a set.
+    /// Returns the host's single quorum disk, or `None` if the service is down or the cluster uses
+    /// a set.
     pub(super) fn single_disk(&self) -> Option<&HostDisk> {
         self.slots.all.get(&self.custody.single()?)
     }
 
-    /// Does its service run, and not stand still?
+    /// Returns whether the service is running and not stalled.
     pub(super) const fn is_awake(&self) -> bool {
         self.node.is_some() && self.stalled_until.is_none()
     }
 
-    /// Does its copy hold something else than its records gave?
+    /// Returns whether the replica no longer matches its records.
     pub(super) fn is_wrong(&self) -> bool {
         let mut node = self.node.iter();
         self.is_rotten || self.is_spoilt && node.any(|node| !node.copy().database().is_sound())
     }
 
-    /// It has had a copy of the database: one that was lost means that it is a node all the same.
+    /// Returns whether the host has ever had a replica, which makes it a node even if the replica
+    /// was lost.
     pub(super) fn has_had_a_copy(&self) -> bool {
         let mut files = self.files.iter();
         files.any(|file| file.position() != Position::START)
     }
 
-    /// Its file follows the copy.
+    /// Saves the replica to its file.
     pub(super) fn save(&mut self) {
         let Some(node) = &self.node else { return };
-        // A service writes its file from a copy beside that in use.
+        // The real service writes its file from a separate copy, so corruption does not reach the
+        // file.
         if self.is_wrong() {
             return;
         }

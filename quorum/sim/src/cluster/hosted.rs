@@ -1,15 +1,15 @@
-//! Clusters without shared storage: each node hosts a quorum disk, and so do up to two witnesses.
+//! Clusters without shared storage, in which each node and up to two witnesses host a quorum disk.
 //!
-//! A node's disk answers while its service runs and the network leads there and back. The owner applies the shipped
-//! [`Choice`], by probes that may be a second old.
+//! A node's disk responds while its service runs and the network works in both directions. The
+//! owner applies the production [`Choice`], using probe results that may be a second old.
 //!
-//! | fault | what it is |
+//! | event | effect |
 //! |---|---|
-//! | all that befalls a node | befalls its disk too |
-//! | witness dies | its disk answers nobody until it is mended |
-//! | witness joins, is removed | as people want it |
+//! | any fault of a node | also affects its disk |
+//! | a witness dies | its disk is unresponsive until it is repaired |
+//! | a witness joins or is removed | requested by an operator |
 //!
-//! What does not happen: a machine is cleared away while the set still names its disk.
+//! Not simulated: erasing a machine while its disk is still in the set.
 
 use super::World;
 use super::disks::QuorumDisk;
@@ -23,19 +23,19 @@ use quorum_core::tenancy::hosted::{Choice, Host, Layout};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Machines have the numbers of their disks. These two are no nodes.
+/// The machine numbers of the witnesses. Each machine has the same number as its disk.
 const WITNESSES: [u8; 2] = [6, 7];
-/// From one look of the owner to the next.
+/// Interval at which the owner evaluates the disk set.
 const LOOK: Duration = Duration::from_millis(100);
-/// The owner has new probes at one look of so many.
+/// Number of evaluations between two probes.
 const PROBES_EVERY: u64 = 10;
 
-/// The machines with a disk, in a world that has such disks.
+/// The state of a world with hosted disks.
 #[derive(Default)]
 pub(super) struct Hosted {
-    /// Those that the cluster has admitted.
+    /// The witnesses that the cluster has admitted.
     pub(super) witnesses: BTreeSet<u8>,
-    /// The machines that answered the last probes.
+    /// The machines that responded to the last probe.
     responding: BTreeSet<u8>,
     looks: u64,
 }
@@ -45,13 +45,13 @@ fn wwid(machine: u8) -> String {
 }
 
 impl World {
-    /// Every machine gets a disk. That of the first node is the quorum disk already.
+    /// Gives every machine a disk. The first node's disk is already the quorum disk.
     pub(super) fn host_disks(&mut self) {
         for machine in self.all().into_iter().skip(1).chain(WITNESSES) {
             let disk = QuorumDisk::new(wwid(machine), Port::empty(), self.all());
             self.disks.push(disk);
         }
-        // Such a disk flushes before it answers.
+        // A hosted disk flushes before it responds.
         self.keeps_writes = true;
         self.hosted = Some(Hosted::default());
         self.later(LOOK, Step::Choose);
@@ -62,7 +62,7 @@ impl World {
         self.disk_named(&wwid(machine))
     }
 
-    /// Is this a hosted disk that the node cannot reach?
+    /// Returns whether `disk` is a hosted disk that the node cannot reach.
     pub(super) fn is_out_of_reach(&self, disk: usize, number: u8) -> bool {
         if self.hosted.is_none() {
             return false;
@@ -77,14 +77,15 @@ impl World {
         }
     }
 
-    /// Does the cluster use the disk of this machine, or want it?
+    /// Returns whether the cluster uses or has requested this machine's disk.
     pub(super) fn needs_disk_of(&self, machine: u8) -> bool {
         let set = self.truth.database.views().cluster.disks.as_ref();
         let is_named = set.map_or(machine == 1, |set| set.place(&wwid(machine)).is_some());
         self.hosted.is_some() && is_named
     }
 
-    /// What a node with this copy would change, when these machines respond.
+    /// Returns the layout that a node with this replica would switch to, given which machines
+    /// respond.
     pub(super) fn next_layout(
         &self,
         copy: &Database,
@@ -110,7 +111,7 @@ impl World {
         Some((choice, layout))
     }
 
-    /// The owner looks at the machines, and asks for the set that suits them.
+    /// Makes the owner evaluate the machines and request a suitable disk set.
     pub(super) fn choose_disks(&mut self) {
         self.later(LOOK, Step::Choose);
         let Some(owner) = self.owner().filter(|owner| self.hosts[owner].is_awake()) else {
@@ -138,12 +139,12 @@ impl World {
         self.tell(owner, || format!("chooses {verb:?}"));
         if let Some(ticket) = self.ask_for(owner, verb) {
             self.count("owner: other hosted disks");
-            // Nobody waits for the answer: the next look asks again.
+            // The reply is not awaited, because the next evaluation retries.
             self.people.open.remove(&ticket);
         }
     }
 
-    /// Witnesses come, go and fail.
+    /// Randomly adds, removes or kills a witness.
     pub(super) fn vary_witnesses(&mut self, rng: &mut Rng) {
         let witness = WITNESSES[index(rng, WITNESSES.len())];
         let (Some(disk), Some(hosted)) = (self.disk_of(witness), &mut self.hosted) else {
@@ -166,7 +167,7 @@ impl World {
         }
     }
 
-    /// A node or a witness loses its power.
+    /// Cuts the power of a node or witness.
     pub(super) fn switch_off(&mut self, machine: u8, disk: usize) {
         if self.hosts.contains_key(&machine) {
             return self.kill(machine);

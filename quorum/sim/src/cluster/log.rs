@@ -1,7 +1,8 @@
-//! The cluster's log: the shipped `qlog` on a region of the simulated disk, written as the service writes it.
+//! The cluster's log: the real `qlog` on a region of the simulated disk, written as the service
+//! writes it.
 //!
-//! `qlog` is synchronous, so what it does happens at one instant of the world. Whether the disk admits the node's writes is
-//! found out by a real write of its nexus just before.
+//! `qlog` is synchronous, so each operation takes no simulated time. A real write from the node's
+//! nexus first determines whether the disk admits its writes.
 
 use qlog::{Claim, Cluster, Entry, Fencing, Format, Lsn, Owner, Proof, Replay, Storage};
 use quorum_core::arbitration::ParkedMark;
@@ -13,7 +14,8 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Eight segments, as a cluster's log has; small ones, so that they turn around in a few terms.
+/// Returns the log's layout: eight segments, as in a real cluster, but unless `large`, small enough
+/// to wrap within a few terms.
 fn format(large: bool) -> Format {
     if large {
         return Format::for_region(32 << 20, 512).expect("a log has room there");
@@ -35,14 +37,14 @@ fn format(large: bool) -> Format {
 struct Region {
     image: Vec<u8>,
     admits: bool,
-    /// What each append since the last claim or checkpoint has replaced, the youngest last.
+    /// The data overwritten by each append since the last claim or checkpoint, oldest first.
     replaced: Vec<Vec<(usize, Vec<u8>)>>,
-    /// Of this one it may lose claims and checkpoints, too.
+    /// Whether claims and checkpoints may be lost too.
     fragile: bool,
 }
 
 impl Region {
-    /// What was written so far is safe.
+    /// Protects all writes so far from being lost, unless the region is fragile.
     fn keep(&mut self) {
         if !self.fragile {
             self.replaced.clear();
@@ -50,7 +52,7 @@ impl Region {
     }
 }
 
-/// The way to the region.
+/// A shared handle to the region.
 #[derive(Clone)]
 pub(super) struct Port(Arc<Mutex<Region>>);
 
@@ -103,7 +105,7 @@ impl Storage for Port {
     }
 }
 
-/// The node's ownership, as its driver proves it to the log.
+/// The ownership proof that the driver presents to the log.
 #[derive(Debug, Default)]
 struct Proved(AtomicBool);
 
@@ -119,11 +121,11 @@ pub(super) struct Open {
     pub(super) log: TermLog<Port>,
     port: Port,
     proof: Arc<Proved>,
-    /// Its disk is one of a set: that it has a record says nothing yet.
+    /// Whether the disk belongs to a set, where storing a record on one disk does not commit it.
     pub(super) is_of_a_set: bool,
 }
 
-/// A log that is read, with the transactions behind its checkpoint.
+/// A replay that also collects the transactions after the checkpoint.
 #[derive(Default)]
 struct Noted(Replayed, Vec<Transaction>);
 
@@ -140,21 +142,21 @@ impl Replay for Noted {
 }
 
 impl Port {
-    /// A new log with these records, of which the last is the first checkpoint.
+    /// Creates a log with `database` as its first checkpoint.
     pub(super) fn create(database: &Database, large: bool, fragile: bool) -> Self {
         let port = Self::blank(large, fragile);
         let claim = Claim::new(Owner { node: 1, key: 1 }, Fencing::Unfenced);
         let recovered = qlog::open(port.clone(), &mut Replayed::default());
         let log = recovered.map(|recovered| recovered.claim(claim));
         let log = log.expect("it is a log").expect("nobody else has it");
-        // The checkpoint stands for one record.
+        // A checkpoint must cover a record.
         let lsn = log.append_durable(&[0]).expect("there is room");
         log.checkpoint(lsn, &database.to_bytes())
             .expect("there is room");
         port
     }
 
-    /// A new log with nothing in it.
+    /// Creates an empty log.
     pub(super) fn empty() -> Self {
         let port = Self::blank(false, false);
         port.admit(false);
@@ -178,12 +180,13 @@ impl Port {
         port
     }
 
-    /// Whether the disk admits what is written next.
+    /// Sets whether the disk admits the following writes.
     pub(super) fn admit(&self, admits: bool) {
         self.lock().admits = admits;
     }
 
-    /// A new owner reads everything, and begins an epoch of the log. With the news come the transactions behind the checkpoint.
+    /// Reads the log and starts an epoch for a new owner. Also returns the transactions after the
+    /// checkpoint.
     pub(super) fn claim(
         &self,
         (node, key): (u8, Option<Key>),
@@ -214,13 +217,13 @@ impl Port {
         Ok((open, opened, read.1))
     }
 
-    /// A copy of the medium.
+    /// Returns an image of the medium.
     #[cfg(feature = "script")]
     pub(super) fn copied(&self) -> Vec<u8> {
         self.lock().image.clone()
     }
 
-    /// Such a copy takes its place.
+    /// Restores an image of the medium.
     #[cfg(feature = "script")]
     pub(super) fn put_back(&self, copy: Vec<u8>) {
         let mut region = self.lock();
@@ -228,19 +231,19 @@ impl Port {
         region.replaced.clear();
     }
 
-    /// What it says at present.
+    /// Replays the log into a database.
     pub(super) fn read(&self) -> Option<Database> {
         self.look().map(|state| *state.database)
     }
 
-    /// The same, with the epoch that was claimed on it.
+    /// Replays the log, and also returns the claimed epoch.
     pub(super) fn look(&self) -> Option<LogState> {
         let mut replayed = Replayed::default();
         let read = qlog::open(self.clone(), &mut replayed).ok()?;
         replayed.seen(&read)
     }
 
-    /// The mark of a hand-over.
+    /// Reads the parked mark.
     pub(super) fn mark(&self) -> Option<ParkedMark> {
         let parked = qlog::peek(self).ok()?.parked?;
         Some(ParkedMark {
@@ -249,13 +252,13 @@ impl Port {
         })
     }
 
-    /// Whose key claimed the last epoch.
+    /// Returns the key that claimed the last epoch.
     pub(super) fn claimed_by(&self) -> Option<Key> {
         Key::new(qlog::peek(self).ok()?.owner.key)
     }
 
-    /// The disk loses the last writes of records, which it had acknowledged: so many at most, and none from before the last
-    /// claim or checkpoint.
+    /// Undoes up to `writes` acknowledged appends, but none from before the last claim or
+    /// checkpoint.
     pub(super) fn lose(&self, writes: usize) {
         let mut region = self.lock();
         for _ in 0..writes {
@@ -267,7 +270,7 @@ impl Port {
 }
 
 impl Open {
-    /// Carries out a job, while the owner's proof runs or not.
+    /// Executes a job. `is_proved` is whether the owner's proof is still valid.
     pub(super) fn perform(
         &mut self,
         job: LogJob,

@@ -1,15 +1,19 @@
-//! A healed cluster loses a majority of its disks, and an operator recovers it as `qctl cluster recover` does.
+//! A healthy cluster loses a majority of its disks, and an operator recovers it as
+//! `qctl cluster recover` does.
 //!
 //! ```text
-//!   disks fall silent, a node may be off ─► each node that is on agrees ─► the newest copy begins anew ─► all faults ─► healed
-//!                                                 └─ one knows an owner: the recovery is abandoned ──────────┘
+//!   the disks stop responding, and a node may be off
+//!     ├─ all running nodes agree: the newest replica starts a new log ─┬─► faults ─► repair
+//!     └─ one node still knows an owner: the recovery is abandoned ─────┘
 //! ```
 //!
-//! Hosted disks may also be lost with their machines, and the cluster begins anew on the recovering node's own disk.
+//! Hosted disks may also be lost with their machines. The new log is then on the recovering node's
+//! own disk.
 //!
-//! The lost disks may come back at any moment, and join the new set with their old logs. What does not happen: a node
-//! that was off sees them before it is emptied, or the copy that begins anew is lost before the new log has it. The command fails
-//! then, and the operator repeats it.
+//! The lost disks may return at any moment, and join the new set with their old logs. Two cases are
+//! not simulated. A node that was off never sees those disks before it is emptied. The recovering
+//! replica is never lost before it is in the new log, in which case the command would fail and the
+//! operator would repeat it.
 
 use super::World;
 use super::checkers::{Checkers, Excuse};
@@ -27,14 +31,14 @@ use quorum_core::tenancy::custody::AGREEMENT_MAX;
 use quorum_core::update::Copy;
 use std::time::Duration;
 
-/// So many leases long things go wrong afterwards.
+/// Length of the fault phase after the recovery, in leases.
 const SUFFERS: u32 = 15;
 
-/// The shared disk that the cluster begins anew on.
+/// The shared disk onto which the cluster is recovered.
 const NEW: &str = "wwid-new";
 
 impl World {
-    /// Is this host seated at the new disk, whose log is still empty?
+    /// Returns whether the host's seat names the new disk while that disk's log is still empty.
     pub(super) fn awaits_the_recovered_log(&self, number: u8) -> bool {
         let disk = self.hosts[&number].seat.disk;
         let has_begun = |log: Database| log.position() > Position::START;
@@ -43,7 +47,7 @@ impl World {
 }
 
 pub(super) fn play(world: &mut World, rng: &mut Rng) {
-    // A single shared disk is recovered without a question to the nodes.
+    // Recovery of a single shared disk does not query the nodes.
     let fewest = if world.hosted.is_some() { 1 } else { 3 };
     if !world.is_past_one_disk() || world.voters().len() < fewest {
         return;
@@ -77,7 +81,8 @@ pub(super) fn play(world: &mut World, rng: &mut Rng) {
     }
 }
 
-/// The command asks no node that was evicted, and nobody recovers on one.
+/// Returns whether a host is a node that was not evicted. Recovery neither queries evicted nodes
+/// nor runs on one.
 fn is_node(world: &World, number: u8) -> bool {
     let nodes = &world.truth.database.views().nodes;
     nodes
@@ -85,8 +90,8 @@ fn is_node(world: &World, number: u8) -> bool {
         .is_some_and(|node| !node.evicted)
 }
 
-/// Nodes with a copy from before the recovery that know nobody who could give them a later one: the present owner was admitted
-/// since, or all other nodes are like them.
+/// Returns the nodes whose replica predates the recovery and that know no peer with a newer one.
+/// Either the current owner was admitted later, or all nodes are in this state.
 fn stranded(world: &World) -> Vec<u8> {
     if world.recovered_on.is_none() {
         return Vec::new();
@@ -102,7 +107,8 @@ fn stranded(world: &World) -> Vec<u8> {
     waiting
 }
 
-/// The operator sees to it that the node begins without a copy at the present disk, as after a new invitation.
+/// Resets a node to start without a replica on the current disk, as an operator would with a new
+/// invitation.
 fn empty(world: &mut World, number: u8) {
     let disk = world.quorum_disk();
     let wwid = Some(world.disks[disk].wwid.clone());
@@ -115,7 +121,8 @@ fn up_to(rng: &mut Rng, most: Duration) -> Duration {
     Duration::from_micros(rng.below(u64::try_from(most.as_micros()).unwrap_or(1)))
 }
 
-/// A majority falls silent during a change, and perhaps a node dies with it. Returns the nodes that are on when no owner is left.
+/// Makes a majority of the disks unresponsive during a change, and may kill nodes too. Returns the
+/// running nodes once no owner is left.
 fn lose(world: &mut World, rng: &mut Rng) -> Vec<u8> {
     let is_on = |number: &u8| is_node(world, *number) && world.hosts[number].is_awake();
     let mut nodes: Vec<u8> = world.all().into_iter().filter(is_on).collect();
@@ -157,7 +164,7 @@ fn lose(world: &mut World, rng: &mut Rng) -> Vec<u8> {
     nodes
 }
 
-/// The question reaches one node after the other. Do all agree?
+/// Asks the nodes one at a time to give up their disks. Returns whether all agree.
 fn agree(world: &mut World, rng: &mut Rng, nodes: &[u8]) -> bool {
     let mut unasked = nodes.to_vec();
     let is_slow = rng.chance(500);
@@ -180,14 +187,14 @@ fn agree(world: &mut World, rng: &mut Rng, nodes: &[u8]) -> bool {
     all_agree && !world.is_broken()
 }
 
-/// The newest copy among these nodes, and whose it is.
+/// Returns the position and node of the newest replica among `nodes`.
 fn newest(world: &World, nodes: &[u8]) -> Option<(Position, u8)> {
     let copy = |number: &u8| Some(world.hosts[number].node.as_ref()?.copy().position());
     let copies = nodes.iter().filter_map(|one| Some((copy(one)?, *one)));
     copies.max()
 }
 
-/// The node with the newest copy begins anew. Nodes that are off are emptied.
+/// Recovers the cluster from the newest replica, and empties the nodes that are off.
 fn recover(world: &mut World, rng: &mut Rng, nodes: &[u8]) {
     let Some((position, newest)) = newest(world, nodes) else {
         return;

@@ -1,40 +1,46 @@
-//! Whole clusters: the shipped [`Node`](quorum_core::node::Node), arbitration and log of each host, on clocks that are wrong,
-//! over a network that loses and delays, around a quorum disk that falls silent, and goes elsewhere.
+//! Simulates whole clusters. Each host runs the production [`Node`](quorum_core::node::Node),
+//! arbitration and log, with clock drift, a lossy and slow network, and a quorum disk that may stop
+//! responding or be replaced.
 //!
 //! ```text
-//!   seed ──► plan: faults, then a healed world ──► world: hosts ── Node ── arbitration, log ── disk (scsi::logical_unit)
-//!                                                    │         └─ monitors: what really runs
-//!                                                    ▼
-//!                                             checkers, one file for each property
+//!   seed ──► plan: faults, then recovery
+//!              │
+//!              ▼
+//!            world: hosts ── Node ── arbitration, log ── disk (scsi::logical_unit)
+//!              │      └─ monitors: the groups that actually run
+//!              ▼
+//!            checkers, one file per property
 //! ```
 //!
-//! | question | file |
+//! | topic | file |
 //! |---|---|
-//! | what can happen | `step` |
-//! | what happens, and in which order | `world` |
-//! | what a node wants of the world around it | `service` |
-//! | what a host is beside its node | `host`, `monitors` |
-//! | what a node's custody orders of its disks; the driver of arbitration, and that of the log | `slots`; `contender`, `writer` |
-//! | the disks; sets of them | `disks`; `sets` |
-//! | disks that nodes and witnesses host | `hosted` |
-//! | a cluster that is begun anew on another disk; after a lost majority | `recovery`; `lost_majority` |
-//! | hosts that no network leads to | `cables` |
+//! | the kinds of events | `step` |
+//! | the event loop | `world` |
+//! | executing a node's outputs | `service` |
+//! | a host's state outside its node | `host`, `monitors` |
+//! | executing the quorum disk manager's orders | `slots` |
+//! | the drivers of arbitration and of the log | `contender`, `writer` |
+//! | disks and disk sets | `disks`, `sets` |
+//! | disks hosted by nodes and witnesses | `hosted` |
+//! | recovery onto another disk, and after a lost majority | `recovery`, `lost_majority` |
+//! | unplugged hosts | `cables` |
 //! | which side of a lasting partition must win | `partitions` |
-//! | the log on the disk, and what is in it | `log`, `truth` |
-//! | what people ask for | `people` |
-//! | what may go wrong | `faults` |
-//! | what a seed means, and when all is over | `plan` |
+//! | the log on the disk, and its contents | `log`, `truth` |
+//! | operator requests | `operators` |
+//! | the fault model | `faults` |
+//! | generating a run from a seed, and ending it | `plan` |
 //! | every single fault at every moment | `one_fault` |
-//! | a guest that migrates | `guests` |
-//! | a replicated database whose starts fail, and whose copies are rolled back | `databases` |
-//! | what a change, a join and a failover cost | `growth` |
+//! | live migration | `guests` |
+//! | a replicated database with failed starts and rollbacks | `databases` |
+//! | the cost of a change, a join and a failover | `growth` |
 //! | forecasts, compared with the failures that they predict | `forecasts` (tests) |
-//! | what must hold | `checkers` |
-//! | worlds as text | `script` (feature) |
-//! | what a node becomes, and how often | `transitions` |
+//! | the invariants | `checkers` |
+//! | scripted worlds | `script` (feature) |
+//! | role transitions and their counts | `transitions` |
 //!
-//! Modelled, and not shipped: the network and its connections, the monitors, the threads that carry out orders, and the
-//! medium, which keeps what it has acknowledged unless a fault says otherwise.
+//! These parts are models rather than production code: the network and its connections, the
+//! monitors, the threads that execute orders, and the medium, which keeps acknowledged writes
+//! unless a fault loses them.
 
 mod cables;
 pub mod checkers;

@@ -1,4 +1,5 @@
-//! What really runs on a host. It goes on without the service, and is frozen without it.
+//! Models the groups that actually run on a host. They keep running, and are frozen, independently
+//! of the service.
 
 use quorum_core::Instant;
 use quorum_core::ids::Position;
@@ -11,25 +12,25 @@ use std::time::Duration;
 #[derive(Default)]
 pub(super) struct Monitors {
     groups: BTreeMap<(String, Position), Group>,
-    /// These groups fail here whenever they are started, each with its reason.
+    /// The groups that always fail to start on this host, with the reason.
     pub(super) broken: BTreeMap<String, String>,
-    /// These groups leave something behind here when they stop.
+    /// The groups that leave a hung process on this host when they stop.
     pub(super) hanging: BTreeSet<String>,
-    /// Something is left of these.
+    /// The assignments that have leftovers.
     left: BTreeSet<(String, Position)>,
-    /// The end of the lease that they were told.
+    /// The latest lease expiry that the monitors have received.
     until: Instant,
-    /// When the last order will have been carried out, by the world's time.
+    /// The world time at which the last queued order completes.
     pub(super) busy_until: Instant,
-    /// How often the host has started: an order to the monitors of an earlier start is nobody's.
+    /// The host's boot count. Orders from an earlier boot are discarded.
     pub(super) boot: u64,
-    /// Somebody looks when the lease is over.
+    /// Whether a check is scheduled for the lease's expiry.
     pub(super) watched: bool,
-    /// They take so long for each order; none: as long as orders take.
+    /// The time that each order takes, or `None` for the default.
     pub(super) takes: Option<Duration>,
 }
 
-/// What runs of a group, under one assignment.
+/// The running resources of a group under one assignment.
 #[derive(Default)]
 struct Group {
     units: BTreeMap<String, Spec>,
@@ -43,7 +44,7 @@ impl Group {
 }
 
 impl Monitors {
-    /// The host is gone, and what is wrong with it is not.
+    /// Resets the monitors after the host dies. Injected group faults persist.
     pub(super) fn die(&mut self) {
         *self = Self {
             boot: self.boot + 1,
@@ -53,12 +54,12 @@ impl Monitors {
         };
     }
 
-    /// What runs may go on until then.
+    /// Extends the lease of the running groups.
     pub(super) fn prolong(&mut self, until: Instant) {
         self.until = self.until.max(until);
     }
 
-    /// Carries out an order, by the clock of this host; what is said then.
+    /// Executes an order at local time `now`, and returns the resulting update.
     pub(super) fn obey(&mut self, now: Instant, order: Order) -> Option<News> {
         let in_time = now < self.until;
         Some(match order {
@@ -76,7 +77,7 @@ impl Monitors {
                 if in_time {
                     return Some(News::Online(unit));
                 }
-                // Nothing is started after the lease: it stands still from the beginning.
+                // Nothing may run after the lease expires, so the group starts frozen.
                 group.frozen = true;
                 News::Frozen(name.0, name.1)
             }
@@ -113,7 +114,7 @@ impl Monitors {
         })
     }
 
-    /// Nothing is wrong with this group here any more, and nothing of it is left.
+    /// Clears a group's injected faults and leftovers on this host.
     #[cfg(feature = "script")]
     pub(super) fn mend(&mut self, group: &str) -> Vec<News> {
         self.broken.remove(group);
@@ -123,13 +124,13 @@ impl Monitors {
             .collect()
     }
 
-    /// The end of the lease, while anything runs under it.
+    /// Returns the lease's expiry, if any group is running.
     pub(super) fn freezes_after(&self) -> Option<Instant> {
         let runs = self.groups.values().any(Group::runs);
         runs.then_some(self.until)
     }
 
-    /// The lease is over: everything stands still.
+    /// Freezes all groups because the lease has expired.
     pub(super) fn freeze(&mut self) -> Vec<News> {
         let mut news = Vec::new();
         for ((name, assignment), group) in &mut self.groups {
@@ -141,7 +142,7 @@ impl Monitors {
         news
     }
 
-    /// One of them fails by itself.
+    /// Fails a resource of the running group with index `which`.
     pub(super) fn fail(&mut self, which: usize) -> Option<News> {
         let running = self.groups.iter_mut().filter(|(_, group)| group.runs());
         let ((name, assignment), group) = running.into_iter().nth(which)?;
@@ -154,7 +155,7 @@ impl Monitors {
         Some(News::Failed(unit, "it has ended".into()))
     }
 
-    /// What a service that has just started is told.
+    /// Returns the resources to report to a service that has just started.
     pub(super) fn found(&self) -> Vec<Found> {
         let mut found = Vec::new();
         for ((name, assignment), group) in &self.groups {
@@ -172,7 +173,7 @@ impl Monitors {
         found
     }
 
-    /// Whether this unit stands still; none if it is not here.
+    /// Returns whether `unit` is frozen, or `None` if it is not on this host.
     pub(super) fn is_frozen(&self, unit: &Unit) -> Option<bool> {
         let group = self.groups.get(&(unit.group.clone(), unit.assignment))?;
         group
@@ -181,20 +182,21 @@ impl Monitors {
             .then_some(group.frozen)
     }
 
-    /// The units that run.
+    /// Returns the units that are running and not frozen.
     pub(super) fn at_work(&self) -> Vec<(Unit, Spec)> {
         let found = self.found().into_iter().filter(|found| !found.frozen);
         found.map(|found| (found.unit, found.spec)).collect()
     }
 
-    /// This unit has ended by itself.
+    /// Removes a unit that has exited spontaneously.
     pub(super) fn forget(&mut self, unit: &Unit) {
         if let Some(group) = self.groups.get_mut(&(unit.group.clone(), unit.assignment)) {
             group.units.remove(&unit.resource);
         }
     }
 
-    /// The groups of which more runs than the workers of a guest, which has a checker of its own.
+    /// Returns the groups that run anything other than guest workers. Guests have their own
+    /// checker.
     pub(super) fn serving(&self) -> impl Iterator<Item = &str> {
         let serves = |group: &Group| {
             group.runs()
@@ -207,13 +209,13 @@ impl Monitors {
         serving.map(|((name, _), _)| name.as_str())
     }
 
-    /// The groups that run, and do not stand still.
+    /// Returns the groups that are running and not frozen.
     pub(super) fn running(&self) -> impl Iterator<Item = &str> {
         let running = self.groups.iter().filter(|(_, group)| group.runs());
         running.map(|((name, _), _)| name.as_str())
     }
 
-    /// Those that stand still.
+    /// Returns the frozen groups.
     #[cfg(feature = "script")]
     pub(super) fn frozen(&self) -> impl Iterator<Item = &str> {
         let still = |group: &Group| group.frozen && !group.units.is_empty();
@@ -221,7 +223,7 @@ impl Monitors {
         frozen.map(|((name, _), _)| name.as_str())
     }
 
-    /// Does a part of this group run, and not stand still?
+    /// Returns whether any part of `group` is running and not frozen.
     pub(super) fn runs(&self, group: &str) -> bool {
         self.running().any(|name| name == group)
     }

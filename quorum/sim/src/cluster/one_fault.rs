@@ -1,14 +1,16 @@
-//! Every single fault, at every moment in the life of a small cluster: two nodes and one group.
+//! Injects every single fault at every moment of a scenario with two nodes and one group.
 //!
-//! Nothing else is left to chance, so every life is the same until its fault. Both nodes start, the group starts, somebody
-//! moves it, somebody writes. A fault comes between any two things that happen, whatever they are: a message that arrives, a
-//! command that takes effect on the disk, an answer, a timer. What went wrong is mended two leases later, and then everything
-//! has to run again within the bound.
+//! All runs are identical up to their fault: both nodes start, the group starts, an operator moves
+//! it, and a client writes. The fault is injected between any two events, such as a message's
+//! arrival, a command's effect on the disk, a response or a timer. It is repaired two leases later,
+//! and the cluster must then recover within the time limit.
 //!
-//! What is exhausted is the moment of the fault, on the shipped machines, arbitration and log. The order of what happens
-//! otherwise is that of one schedule; other orders are left to the random clusters.
+//! The search uses the production machines, arbitration and log. It is exhaustive in the timing of
+//! the fault, but covers only one schedule of the other events. The random clusters cover other
+//! schedules.
 //!
-//! In the later ones of these lives somebody wants three quorum disks or another single one, and the faults come while the owner is on its way there, too.
+//! In the later scenarios, an operator requests three quorum disks or a different single disk, so
+//! that faults also hit the disk change.
 
 use super::World;
 use super::checkers::Checkers;
@@ -24,7 +26,7 @@ use quorum_core::views::DiskPlace;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-/// What goes wrong.
+/// The faults injected into every scenario.
 const FAULTS: &[(&str, Fault)] = &[
     ("fault: host dies", |world| world.kill(1)),
     ("fault: host dies", |world| world.kill(2)),
@@ -91,7 +93,7 @@ fn cut(world: &mut World, from: u8, to: u8) {
     world.relink_soon(from, to);
 }
 
-/// What goes wrong on the way to another quorum disk, beside all that.
+/// Additional faults during a move to another quorum disk.
 const ON_THE_WAY: &[(&str, Fault)] = &[
     ("fault: the old disk is silent", |world| {
         world.disks[0].silent.extend([1]);
@@ -119,7 +121,7 @@ const ON_THE_WAY: &[(&str, Fault)] = &[
     }),
 ];
 
-/// What goes wrong with one disk of a set, beside all that.
+/// Additional faults for disk sets.
 const WITH_SETS: &[(&str, Fault)] = &[
     ("fault: one silent disk", |world| silence(world, 0, &[1, 2])),
     ("fault: one silent disk", |world| silence(world, 1, &[1, 2])),
@@ -144,19 +146,19 @@ fn silence(world: &mut World, disk: usize, hosts: &[u8]) {
     }
 }
 
-/// What people want of the cluster.
+/// The requests that the cluster receives during a run.
 #[derive(Clone, Copy)]
 enum Life {
-    /// Somebody moves the group, and somebody writes.
+    /// An operator moves the group, and a client writes.
     Ordinary,
-    /// Somebody wants another quorum disk.
+    /// An operator requests another quorum disk.
     OnTheWay,
-    /// Somebody wants three of them, and then another one in place of the first.
+    /// An operator requests three quorum disks, and then replaces the first.
     WithSets,
 }
 
 impl Life {
-    /// What may go wrong in it.
+    /// Returns the faults that apply to this scenario.
     fn faults(self) -> impl Iterator<Item = (&'static str, Fault)> {
         let more = match self {
             Self::Ordinary => &[],
@@ -166,20 +168,20 @@ impl Life {
         FAULTS.iter().chain(more).copied()
     }
 
-    /// So many things happen in it.
+    /// Returns the number of events in a fault-free run.
     fn moments(self) -> u64 {
         live(self, None, Guards::default(), false).moment
     }
 
     fn lives(self) -> u64 {
-        /// Every life begins as the one without a fault.
+        /// Cached event counts. Every run matches the fault-free one up to its fault.
         static MOMENTS: [OnceLock<u64>; 3] = [const { OnceLock::new() }; 3];
         let moments = MOMENTS[self as usize].get_or_init(|| self.moments());
         moments * self.faults().count() as u64
     }
 }
 
-/// The cluster lives until its last fault can have come.
+/// Runs a scenario up to the last moment at which its fault can occur.
 fn live(life: Life, fault: Option<(u64, Fault)>, guards: Guards, tells: bool) -> World {
     let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
     let clocks = [Clock::default(); 2];
@@ -214,25 +216,27 @@ fn live(life: Life, fault: Option<(u64, Fault)>, guards: Guards, tells: bool) ->
     world
 }
 
-/// So many lives there are.
+/// Returns the number of single-fault runs.
 #[must_use]
 pub fn lives() -> u64 {
     Life::Ordinary.lives() + lives_with_sets() + lives_on_the_way()
 }
 
-/// So many of them, just before those on the way to another disk, have sets of quorum disks.
+/// Returns the number of runs with disk sets. They are numbered just before the runs that move to
+/// another disk.
 #[must_use]
 pub fn lives_with_sets() -> u64 {
     Life::WithSets.lives()
 }
 
-/// So many of them, the last ones, are on the way to another quorum disk.
+/// Returns the number of runs that move to another quorum disk. They are numbered last.
 #[must_use]
 pub fn lives_on_the_way() -> u64 {
     Life::OnTheWay.lives()
 }
 
-/// The life with this number. Those from [`lives`] on have a guest that migrates. `tells`: with its timeline.
+/// Performs run `number`. Numbers from [`lives`] upwards have a migrating guest. `tells` enables
+/// the timeline.
 #[must_use]
 pub fn one_fault(number: u64, guards: Guards, tells: bool) -> Report {
     if let Some(number) = number.checked_sub(lives()) {

@@ -25,7 +25,7 @@ use std::time::Duration;
 
 /// A partition lasts this many leases. The owner must not change in their second half.
 const LEASES: u32 = 12;
-/// A node's link must have worked for five seconds before an owner believes in it.
+/// A node's link must have worked for five seconds before an owner trusts it.
 const WARM_UP: Duration = Duration::from_secs(6);
 /// The number of the witness and of its disk.
 const WITNESS: u8 = 6;
@@ -43,9 +43,9 @@ enum Disks {
 enum Cut {
     /// Nothing passes between the owner's side and the other one.
     BothWays,
-    /// The owner's side is heard, and hears nothing.
+    /// The owner's side can send but not receive.
     Deaf,
-    /// The owner's side hears, and is not heard.
+    /// The owner's side can receive but not send.
     Mute,
     /// No node reaches any other.
     DeadSwitch,
@@ -53,14 +53,14 @@ enum Cut {
     Random,
 }
 
-/// What a seed has chosen.
+/// The partition generated from a seed.
 #[derive(Debug)]
 struct Partition {
     cut: Cut,
-    /// Only heartbeats are dropped, as by a firewall rule for their port.
+    /// Whether only heartbeats are dropped, as by a firewall rule for their port.
     spares_streams: bool,
     owner: u8,
-    /// The owner's side and the other one, for the cuts that have two.
+    /// The owner's side, for cuts with two sides. `far` is the other side.
     near: Nodes,
     far: Nodes,
     /// The nodes that may run groups.
@@ -68,16 +68,16 @@ struct Partition {
     is_lossy: bool,
 }
 
-/// What came of a partition.
+/// The result of a partition.
 #[derive(Default)]
 struct Outcome {
-    /// The owners after the first one, each with the lease in which it came.
+    /// The owners after the first, each with the lease period in which it took over.
     owners: Vec<(u8, u32)>,
-    /// The nodes whose lease has ended at some time.
+    /// The nodes whose lease expired at some point.
     lapsed: Nodes,
 }
 
-/// Plays the partition of this seed.
+/// Simulates the partition generated from `seed`.
 pub(super) fn play(seed: u64, level: Level, with_timeline: bool) -> Report {
     let mut rng = Rng(seed);
     let mut world = cluster(&mut rng, level, with_timeline);
@@ -135,7 +135,8 @@ fn cluster(rng: &mut Rng, level: Level, with_timeline: bool) -> World {
     world
 }
 
-/// In half of the worlds some nodes may run nothing: they are paused, or lack the programs.
+/// Chooses the nodes that may run groups. In half of the worlds, some nodes are paused or lack the
+/// programs.
 fn choose_workers(world: &mut World, rng: &mut Rng) -> Nodes {
     let all = world.all();
     let (idle_chance, by_pause) = (pick(rng, &[0, 500]), rng.chance(500));
@@ -153,7 +154,7 @@ fn choose_workers(world: &mut World, rng: &mut Rng) -> Nodes {
         recovers(world);
     };
     if by_pause && workers.len() < all.len() {
-        // With every node paused, the last one finds no heir and stays the owner.
+        // With every node paused, the last one finds no successor and remains the owner.
         for node in all.iter().copied().map(node_name) {
             ask(world, Verb::PauseNode { node, keep: false });
         }
@@ -166,7 +167,7 @@ fn choose_workers(world: &mut World, rng: &mut Rng) -> Nodes {
             let lacks = GROUPS.map(|group| (group.to_owned(), "no program".to_owned()));
             world.with(*number, |node, now| node.unfit(now, lacks.into()));
         }
-        // What runs already would stay on such a node.
+        // Groups that are already running would otherwise stay on an unfit node.
         for group in GROUPS.into_iter().filter(|_| workers.len() < all.len()) {
             let to = workers.first().copied().map(node_name);
             let group = group.to_owned();
@@ -239,7 +240,7 @@ impl Partition {
         self.cut != Cut::DeadSwitch && side.len() * 2 > self.near.len() + self.far.len()
     }
 
-    /// The nodes of which one must be the owner in the end. `None` if any outcome is acceptable.
+    /// Returns the acceptable final owners, or `None` if any outcome is acceptable.
     fn winners(&self, world: &World) -> Option<Nodes> {
         let voters = world.voters();
         let reaches_disks = |other_side: &Nodes| {
@@ -322,7 +323,7 @@ mod tests {
     use super::{Duration, GROUPS, Level, Rng, World, cluster, play};
     use crate::phases::get_somewhere;
 
-    /// The simulated time from the owner's death until all groups run again, in heartbeats.
+    /// Returns the simulated time from the owner's death until all groups run again, in heartbeats.
     fn failover(seed: u64, level: Level) -> Option<f64> {
         let mut rng = Rng(seed);
         let mut world = cluster(&mut rng, level, false);

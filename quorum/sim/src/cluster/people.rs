@@ -1,4 +1,4 @@
-//! The people of a cluster: they ask for changes, on any node, and again when they have no answer.
+//! Simulated operators, who request changes on any node and retry if they get no reply.
 
 use super::World;
 use super::first::node_name;
@@ -12,28 +12,28 @@ use quorum_core::update::Copy;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Whoever has no answer asks again after this.
+/// How long an operator waits for a reply before retrying.
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 
-/// What they have asked for.
+/// The operators' requests and their replies.
 #[derive(Default)]
 pub(super) struct People {
-    /// Without a final answer, by their number.
+    /// The requests without a final reply, by ticket.
     pub(super) open: BTreeMap<u64, Request>,
     tickets: u64,
     /// Invited machines, by the ticket of their admission.
     pub(super) invited: BTreeMap<u64, u8>,
-    /// The last final answer, and whose it was.
+    /// The last final reply, with its ticket.
     pub(super) answer: Option<(u64, Answer)>,
-    /// All requests, and all final answers, by their numbers.
+    /// All requests, by ticket. `answers` holds their final replies.
     pub(super) asked: BTreeMap<u64, Request>,
     pub(super) answers: BTreeMap<u64, Answer>,
-    /// Answers are kept even though no checker reads them.
+    /// Whether to keep replies even though no checker reads them.
     pub(super) keeps_answers: bool,
 }
 
 impl World {
-    /// Somebody on this host writes a value of its own.
+    /// Requests a write to a unique key on host `number`.
     pub(super) fn ask(&mut self, number: u8) {
         let ticket = self.people.tickets + 1;
         let verb = Verb::SetConfig {
@@ -44,7 +44,7 @@ impl World {
         }
     }
 
-    /// Somebody on this host asks for a change: its number.
+    /// Requests a change on host `number`, and returns its ticket.
     pub(super) fn ask_for(&mut self, number: u8, verb: Verb) -> Option<u64> {
         if let Verb::WantDisk { disk } = &verb
             && !self.prepare_disk(number, disk)
@@ -73,7 +73,7 @@ impl World {
         self.ask_this(number, request)
     }
 
-    /// Somebody on this host asks this, for the first time or again: the question's number.
+    /// Submits a new or repeated request on host `number`, and returns its ticket.
     pub(super) fn ask_this(&mut self, number: u8, request: Request) -> Option<u64> {
         self.hosts[&number].node.as_ref()?;
         self.people.tickets += 1;
@@ -108,7 +108,7 @@ impl World {
         let given = self.truth.database.get(&format!("nodes/{node}/number"));
         if given == Some(&Value::Number(number.into())) {
             if self.goes_places {
-                // It begins at the present disk, whatever its service has read elsewhere.
+                // The joiner starts on the current disk, whatever its service read elsewhere.
                 self.kill(number);
                 self.host(number).files = [Copy::default()].into();
                 let disk = self.quorum_disk();
@@ -116,7 +116,8 @@ impl World {
             }
             self.later(Duration::from_millis(50), Step::Join(number));
         } else {
-            // Another was evicted meanwhile, and this one has its number. Hosts keep theirs here.
+            // The joiner got the number of a node that was evicted meanwhile, but simulated hosts
+            // cannot change their number.
             let mut others = self.hosts.iter().filter(|(other, _)| **other != number);
             let on = others.find(|(other, host)| host.is_awake() && self.belongs(**other));
             if let Some((on, _)) = on {
@@ -125,7 +126,7 @@ impl World {
         }
     }
 
-    /// Whoever has no answer asks again, on any node, with the same id.
+    /// Retries an unanswered request with the same ID on a random node.
     pub(super) fn ask_again(&mut self, ticket: u64) {
         let Some(request) = self.people.open.get(&ticket).cloned() else {
             return;

@@ -1,4 +1,4 @@
-//! What a seed means: a cluster, a time of faults, and a time in which everything heals.
+//! Generates a run from a seed: a cluster, a fault phase and a recovery phase.
 
 use super::World;
 use super::checkers::{Checkers, Excuse};
@@ -21,34 +21,35 @@ use quorum_core::times::{ClusterTimes, Profile};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Clocks are wrong by this much at most: more than real ones are, so that a millisecond shows it.
+/// Maximum clock drift. It exceeds that of real clocks, so that it is visible at millisecond
+/// resolution.
 const DRIFT_PPM: u32 = 10_000;
-/// In one world of so many grants come again when they are least expected.
+/// One world in this many redelivers grants at the worst moment.
 const GRANTS_COME_AGAIN: u64 = 64;
-/// In one world of so many the cluster goes to other quorum disks.
+/// One world in this many moves to other quorum disks.
 const GOES_PLACES: u64 = 8;
-/// In one world of as many it has sets of them.
+/// The remainder modulo `DISK_MOVE_PERIOD` of the seeds whose worlds have disk sets.
 const HAS_SETS: u64 = 2;
-/// In one world of so many nodes and witnesses host the disks, and in which of them.
+/// The modulus and remainder of the seeds whose nodes and witnesses host the disks.
 const HOSTS_DISKS: (u64, u64) = (16, 9);
-/// One world of so many stays at protocol level 1.
+/// One world in this many stays at protocol level 1.
 const HAS_LEVEL_ONE: u64 = 5;
-/// One seed of so many also plays a lasting partition, in a cluster of its own.
+/// One seed in this many also simulates a lasting partition, in a separate cluster.
 const PLAYS_A_PARTITION: u64 = 3;
-/// Cables have numbers of their own, whatever the seed is.
+/// Salt that gives cable faults an independent random stream for every seed.
 const CABLES: u64 = 0x6361_626c_6573;
-/// So many leases long things go wrong.
+/// Length of the fault phase, in leases.
 const SUFFERS: u32 = 60;
 
-/// What came of one seed.
+/// The result of one run.
 pub struct Report {
-    /// What did not hold.
+    /// The violated invariants.
     pub violations: Vec<String>,
-    /// Faults and transitions, by their names.
+    /// The counts of faults and transitions, by name.
     pub counts: BTreeMap<&'static str, u64>,
-    /// The last things that happened, where they were asked for.
+    /// The last events, if the timeline was enabled.
     pub timeline: Vec<String>,
-    /// So long it was for the cluster.
+    /// Total simulated time.
     pub simulated: Duration,
 }
 
@@ -86,7 +87,7 @@ impl Suffering for World {
     }
 }
 
-/// One cluster from one seed. `tells`: with its timeline.
+/// Simulates the cluster generated from `seed`. `tells` enables the timeline.
 #[must_use]
 pub fn run(seed: u64, guards: Guards, tells: bool) -> Report {
     let mut rng = Rng(seed);
@@ -94,7 +95,7 @@ pub fn run(seed: u64, guards: Guards, tells: bool) -> Report {
     live(seed, rng, world, tells)
 }
 
-/// The same, on a disk that loses nothing which it has acknowledged.
+/// Like `run`, but the disk never loses an acknowledged write.
 #[must_use]
 pub fn run_on_an_honest_disk(seed: u64, guards: Guards, tells: bool) -> Report {
     let mut rng = Rng(seed);
@@ -103,12 +104,12 @@ pub fn run_on_an_honest_disk(seed: u64, guards: Guards, tells: bool) -> Report {
     live(seed, rng, world, tells)
 }
 
-/// The seeds from this one on whose clusters have sets of quorum disks.
+/// Returns the seeds, starting at `from`, whose clusters have sets of quorum disks.
 pub fn seeds_with_sets(from: u64) -> impl Iterator<Item = u64> {
     (from..).filter(|seed| seed % GOES_PLACES == HAS_SETS)
 }
 
-/// The seeds from this one on whose nodes and witnesses host the quorum disks.
+/// Returns the seeds, starting at `from`, whose nodes and witnesses host the quorum disks.
 pub fn seeds_with_hosted_disks(from: u64) -> impl Iterator<Item = u64> {
     (from..).filter(|seed| hosts_disks(*seed))
 }
@@ -118,20 +119,21 @@ const fn hosts_disks(seed: u64) -> bool {
 }
 
 fn live(seed: u64, mut rng: Rng, mut world: World, tells: bool) -> Report {
-    // In some worlds a memory goes wrong now and then. They draw from numbers of their own: the other worlds know nothing of it.
+    // Some worlds have memory corruption. It uses its own random stream, so that other worlds are
+    // unaffected.
     let mut memory = Rng(!seed);
     let spoils = memory.chance(250);
     if seed % GRANTS_COME_AGAIN == GRANTS_COME_AGAIN - 1 {
         world.chances.grant_again = 500;
     }
-    // The same goes for the worlds in which somebody wants other disks.
+    // Disk changes also use their own random stream.
     let mut way = Rng(seed.rotate_left(32));
     world.goes_places = seed % GOES_PLACES == GOES_PLACES - 1;
     let has_sets = seed % GOES_PLACES == HAS_SETS;
     if hosts_disks(seed) {
         world.host_disks();
     }
-    // And for those in which cables are pulled out.
+    // Cable faults also use their own random stream.
     let mut cables = Rng(seed.rotate_left(16) ^ CABLES);
     let pulls = cables.chance(250);
     world.timeline = tells.then(Vec::new);
@@ -237,7 +239,8 @@ fn heal_and_check(world: &mut World) {
     }
 }
 
-/// A cluster on hosted disks must recover before it loses a machine, and after that one is back.
+/// Checks that a cluster on hosted disks recovers, survives the loss of a machine, and recovers
+/// again when the machine returns.
 pub(super) fn survive_a_machine(world: &mut World, rng: &mut Rng) {
     let all = world.all();
     clear(world, &all);
@@ -251,7 +254,7 @@ pub(super) fn survive_a_machine(world: &mut World, rng: &mut Rng) {
     }
 }
 
-/// Everything works again, and the operator sees to what the cluster leaves to people.
+/// Repairs all faults, and performs any recovery steps that need an operator.
 pub(super) fn heal(world: &mut World) {
     let all: Vec<u8> = world.hosts.keys().copied().collect();
     mend(world);
@@ -262,8 +265,8 @@ pub(super) fn heal(world: &mut World) {
     if recovers(world) {
         return;
     }
-    // A node that has left takes part again only when its service starts anew. Each may leave once more, when what was
-    // asked long ago is asked again.
+    // A node that has left rejoins only when its service restarts. A retry of an old request may
+    // make it leave again.
     for _ in 0..8 {
         for number in &all {
             let is_out = matches!(
@@ -285,7 +288,8 @@ pub(super) fn heal(world: &mut World) {
     }
 }
 
-/// A healed cluster on hosted disks loses one machine for good. Where it has only two, that one is paused first.
+/// Permanently removes one machine from a healthy cluster on hosted disks. With only two machines,
+/// it is paused first.
 fn lose_a_machine(world: &mut World, rng: &mut Rng) {
     let all = world.all();
     let takes_part = |number: &u8| {
@@ -331,7 +335,7 @@ fn lose_a_machine(world: &mut World, rng: &mut Rng) {
     }
 }
 
-/// Nothing is wrong with any host, the network or the disk any more.
+/// Repairs all faults of the hosts, the network and the disks.
 pub(super) fn mend(world: &mut World) {
     let all: Vec<u8> = world.hosts.keys().copied().collect();
     world.network.heal();
@@ -355,7 +359,7 @@ pub(super) fn mend(world: &mut World) {
     }
 }
 
-/// Does everything run again within the bound?
+/// Runs the world, and returns whether the cluster recovers within the timeout.
 pub(super) fn recovers(world: &mut World) -> bool {
     let (bound, step) = (
         settles(&world.times, world.goes_places),
@@ -365,16 +369,16 @@ pub(super) fn recovers(world: &mut World) -> bool {
     get_somewhere(world, bound, step, is_well).is_some()
 }
 
-/// So long after the last fault everything runs again: a cold start, two takeovers, and the leases of a lost owner. Whoever had
-/// asked a node that was evicted asks another one.
+/// Returns the time allowed for recovery after the last fault: a cold start, two takeovers, a lost
+/// owner's leases, and one retry of a request that went to an evicted node.
 pub(super) fn settles(times: &ClusterTimes, goes_places: bool) -> Duration {
     let turns = times.turn() * 2 + times.elsewhere(times.lease) * 2;
-    // On the way to another disk both may have to be taken, one after the other.
+    // During a disk change, both disks may have to be taken in turn.
     let turns = turns * if goes_places { 2 } else { 1 };
     times.cold_start + times.discovery + turns + PATIENCE
 }
 
-/// The cluster forgets which nodes were lost or were to leave, and which groups have failed.
+/// Clears the records of lost and leaving nodes and of failed groups.
 fn clear(world: &mut World, all: &[u8]) {
     let on = all.iter().copied();
     let Some(on) = on
@@ -387,7 +391,8 @@ fn clear(world: &mut World, all: &[u8]) {
         let node = node_name(*number);
         let given = world.truth.database.get(&format!("nodes/{node}/number"));
         if given.is_some_and(|given| *given != Value::Number((*number).into())) {
-            // It was admitted by the number of another one, and hosts keep theirs here.
+            // The node was admitted under another host's number, but simulated hosts cannot change
+            // their number.
             world.ask_for(on, Verb::EvictNode { node, yes: true });
             continue;
         }

@@ -1,5 +1,5 @@
-//! What people do to a quorum disk: they begin the cluster anew on another one, as `qctl cluster recover --disk` does it, or put an
-//! older copy in its place.
+//! Operator actions on the quorum disk: recovering onto another disk, as
+//! `qctl cluster recover --disk` does, and restoring an older image.
 
 use super::World;
 use super::disks::QuorumDisk;
@@ -13,14 +13,14 @@ use quorum_core::update::{Copy, Record};
 use quorum_core::views::DiskPlace;
 
 impl World {
-    /// Somebody copies the quorum disk.
+    /// Saves an image of the quorum disk.
     #[cfg(feature = "script")]
     pub(super) fn keep_disk(&mut self) {
         let disk = self.quorum_disk();
         self.kept_disk = self.disks[disk].log.copied();
     }
 
-    /// That copy takes its place, and so the disk has lost what it had acknowledged since.
+    /// Restores the saved image, which loses all writes acknowledged since.
     #[cfg(feature = "script")]
     pub(super) fn put_disk_back(&mut self) -> Result<(), String> {
         let disk = self.quorum_disk();
@@ -31,7 +31,7 @@ impl World {
         Ok(())
     }
 
-    /// This node is asked by that one to give its disks up. Does it agree?
+    /// Asks node `number`, on behalf of node `by`, to give up its disks. Returns whether it agrees.
     pub(super) fn give_disks_up(&mut self, number: u8, by: u8) -> bool {
         let asker = self.hosts[&by].node.as_ref();
         let asked_after = asker.map_or(0, Custody::last_recovery);
@@ -47,7 +47,7 @@ impl World {
         note.is_some()
     }
 
-    /// As `qctl cluster start --from-disk` does.
+    /// Simulates `qctl cluster start --from-disk`.
     pub(super) fn start_from_disk(&mut self, number: u8) {
         self.with_custody(number, |custody, node, now| {
             custody.abandon_recovery(node, now);
@@ -56,7 +56,8 @@ impl World {
         });
     }
 
-    /// The copy of this host counts from now on, on a disk of that name, which is emptied. Its service does not run.
+    /// Recovers the cluster from a host's replica onto the disk `wwid`, which is erased. The host's
+    /// service must be stopped.
     pub(super) fn recover(&mut self, number: u8, wwid: &str) -> Result<(), String> {
         if self.hosts[&number].node.is_some() {
             return Err("its service runs".into());

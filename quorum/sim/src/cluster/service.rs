@@ -1,4 +1,4 @@
-//! What a node wants of the world around it, and how hosts reach each other.
+//! Executes a node's outputs, and models the connections between hosts.
 
 use super::World;
 use super::checkers::Checkers;
@@ -41,7 +41,7 @@ impl World {
             Output::Everywhere { position, .. } => {
                 self.count("everywhere");
                 self.tell(number, || format!("hears that {position} is everywhere"));
-                // What the disk has lost since is nowhere.
+                // Ignore a record that the disk has since lost.
                 if self.truth.database.knows(position) {
                     self.checkers.everywhere = self.checkers.everywhere.max(position);
                     Checkers::look_at_all(self);
@@ -90,7 +90,7 @@ impl World {
         }
     }
 
-    /// Blocks a host's port for changes. Its connections end when they time out, as those of QUIC do.
+    /// Blocks a host's replication port. As with QUIC, its connections close when they time out.
     pub(super) fn block(&mut self, host: u8) {
         const IDLE_MAX: Duration = Duration::from_secs(3);
         self.blocked.insert(host);
@@ -115,13 +115,13 @@ impl World {
             .or_default()
     }
 
-    /// They notice in a while.
+    /// Schedules an update of the connection between two hosts, after a random detection delay.
     pub(super) fn relink_soon(&mut self, one: u8, other: u8) {
         let after = Duration::from_millis(1 + self.rng.below(200));
         self.later(after, Step::Relink(one, other));
     }
 
-    /// Something about the network has changed.
+    /// Schedules an update of all connections after a network change.
     pub(super) fn relink_all_soon(&mut self) {
         let all: Vec<u8> = self.hosts.keys().copied().collect();
         for (index, one) in all.iter().enumerate() {
@@ -131,7 +131,8 @@ impl World {
         }
     }
 
-    /// A connection stands between services that reach each other both ways. One on which something was lost begins anew.
+    /// Updates a connection, which is up while both services reach each other. A connection that
+    /// lost data is re-established.
     pub(super) fn relink(&mut self, one: u8, other: u8) {
         let passes = self.network.passes(one, other) && self.network.passes(other, one);
         let there = |number: u8| self.hosts[&number].node.is_some();

@@ -1,15 +1,15 @@
-//! Sets of quorum disks: what people want of them, and what goes wrong with single disks of them.
+//! Sets of quorum disks: operator requests, and faults of individual disks.
 //!
-//! | fault | what it is |
-//! |---|---|
-//! | one silent disk | for all hosts, or for one: so nodes reach different disks |
-//! | owner dies with a disk | as when the disk is on the owner's machine |
-//! | reset, power loss | of any one disk |
-//! | wiped disk | its file was lost or restored, and its server has noticed: no reservation, an empty log |
-//! | another set | one, three or five disks, new ones and ones that were removed before; with a spare or without |
+//! * One disk stops responding to all hosts or to one, so that nodes reach different disks.
+//! * The owner dies along with a disk, as when its machine hosts that disk.
+//! * Any one disk is reset or loses power.
+//! * A disk is wiped: its server notices that the file was lost or restored, and starts with no
+//!   reservation and an empty log.
+//! * An operator requests a set of one, three or five disks, new or previously removed, with or
+//!   without a spare.
 //!
-//! What does not happen: a disk of a set that forgets records and does not say so, a second wiped disk before the first one has
-//! its log again, or a wiped disk that is about to be the only one.
+//! Not simulated: a disk of a set that silently loses records, a second wipe before the first disk
+//! has its log back, and a wipe of a disk that is about to become the only one.
 
 use super::World;
 use super::disks::QuorumDisk;
@@ -34,7 +34,7 @@ pub(super) fn index(rng: &mut Rng, len: usize) -> usize {
 }
 
 impl World {
-    /// Somebody wants these disks.
+    /// Builds the request for a disk set.
     pub(super) fn wish(&self, disks: &[&str], spares: &[&str]) -> Verb {
         Verb::WantDisks {
             disks: disks.iter().copied().map(place).collect(),
@@ -43,7 +43,7 @@ impl World {
         }
     }
 
-    /// Disks that the world does not have yet get an empty log.
+    /// Creates any of `disks` that do not exist yet, with empty logs.
     pub(super) fn prepare_set<'a>(&mut self, disks: impl Iterator<Item = &'a DiskPlace>) {
         (self.has_set, self.goes_places) = (true, true);
         for place in disks {
@@ -58,12 +58,12 @@ impl World {
         self.truth.database.views().cluster.disks.as_ref()
     }
 
-    /// The cluster has a set by now.
+    /// Returns whether the cluster has switched to a disk set.
     pub(super) fn is_past_one_disk(&self) -> bool {
         self.has_set && self.set().is_some()
     }
 
-    /// The disks that count.
+    /// Returns the indices of the voting disks.
     pub(super) fn voters(&self) -> Vec<usize> {
         let Some(set) = self.set() else {
             return vec![self.quorum_disk()];
@@ -74,7 +74,8 @@ impl World {
             .collect()
     }
 
-    /// One disk of a set says nothing about what is done. That is what an owner shows to others, whichever disks have it.
+    /// Treats the records that a set's owner has published as committed, whichever disks hold them.
+    /// A single disk of a set does not show what is committed.
     pub(super) fn follow_owner_of_set(&mut self, number: u8) {
         let node = self.hosts[&number].node.as_ref().filter(|_| self.has_set);
         let orders = Role::Owner { ordering: true };
@@ -91,7 +92,7 @@ impl World {
         }
     }
 
-    /// The disk has lost its file, and its server knows that.
+    /// Simulates the loss of a disk's file, detected by its server.
     pub(super) fn wipe(&mut self, disk: usize) {
         let new = QuorumDisk::new(self.disks[disk].wwid.clone(), Port::empty(), self.all());
         let old = std::mem::replace(&mut self.disks[disk], new);
@@ -101,10 +102,11 @@ impl World {
         new.silent = old.silent;
     }
 
-    /// Would some node take this disk for a new one, if it were wiped?
+    /// Returns whether some node would mistake this disk for a new one if it were wiped.
     pub(super) fn is_still_the_first(&self, disk: usize) -> bool {
-        // A real node has a copy of the first owner's epoch from its admission on. Here all begin with that of the creation, and
-        // would take an empty log for the log of a cluster that has not begun.
+        // A real node has the first owner's epoch in its replica from its admission. Simulated
+        // nodes start with only the founding epoch, and would mistake an empty log for that of a
+        // cluster that has not started.
         let is_founder = |host: &Host| {
             let is_founding = |file: &Copy| file.database().epochs().len() == 1;
             host.set.is_none() && host.files.iter().any(is_founding)
@@ -112,9 +114,10 @@ impl World {
         disk == 0 && self.hosts.values().any(is_founder)
     }
 
-    /// May one more disk be wiped without that a majority is lost for good?
+    /// Returns whether this disk can be wiped without permanently losing the majority.
     fn survives_a_wipe(&self, wiped: usize) -> bool {
-        // The first record of that change may be on its way, and from then on this disk is needed.
+        // The first record of a change to this disk alone may be in flight, after which the disk is
+        // essential.
         let is_soon_alone = self.now < self.disks[wiped].wanted_alone_until;
         if self.is_still_the_first(wiped) || is_soon_alone {
             return false;
@@ -127,7 +130,7 @@ impl World {
         self.set().is_some_and(is_steady) && self.voters().into_iter().all(has_log)
     }
 
-    /// Something goes wrong with one disk, or somebody wants another set.
+    /// Randomly injects a fault on one disk, or requests another set.
     pub(super) fn vary_set(&mut self, rng: &mut Rng) {
         let all = self.all();
         let on = all[index(rng, all.len())];
@@ -135,7 +138,7 @@ impl World {
         let disk = voters[index(rng, voters.len())];
         let has_few = voters.len() == 1 && rng.chance(50);
         match rng.below(200) {
-            // Among hosted disks the owner chooses.
+            // With hosted disks, the owner chooses the set.
             draw if (has_few || draw < 2) && self.hosted.is_none() => self.want_set(rng, on),
             2..=25 => {
                 let those = if rng.chance(300) { all } else { vec![on] };

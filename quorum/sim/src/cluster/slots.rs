@@ -1,4 +1,5 @@
-//! The disks in a host's hands: carries out what its [`Custody`](quorum_core::tenancy::custody::Custody) orders, as the service does.
+//! A host's disk slots. Executes the orders of its
+//! [`Custody`](quorum_core::tenancy::custody::Custody), as the service does.
 
 use super::World;
 use super::host::Seat;
@@ -14,34 +15,34 @@ use scsi::reservation::Key;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Whoever looks for a disk that does not answer gives up after this.
+/// Timeout of the search for an unresponsive disk.
 const LOOK_MAX: Duration = Duration::from_secs(2);
 /// How many serials a machine is given at once.
 const SERIALS: u32 = 1000;
 
-/// Those of one host.
+/// The slots of one host.
 #[derive(Default)]
 pub(super) struct Slots {
-    /// They go with the service's process.
+    /// The open slots, which are lost when the service exits.
     pub(super) all: BTreeMap<Slot, HostDisk>,
-    /// Counts the arbiters of all of them: answers to an earlier one are nobody's.
+    /// Number of arbiters started across all slots. Responses for an earlier arbiter are discarded.
     pub(super) terms: u64,
-    /// What its clerk has written down.
+    /// The last allocated serial, as the serial worker would have stored it.
     next_serial: u32,
 }
 
-/// A host's way to one disk.
+/// A host's handle to one disk.
 #[derive(Default)]
 pub(super) struct HostDisk {
-    /// Which of the world's disks.
+    /// The disk's index in the world.
     pub(super) disk: usize,
     pub(super) contention: Contention,
     pub(super) machine: Option<Arbitration>,
-    /// Which machine it is.
+    /// The ID of the current arbiter.
     pub(super) term: u64,
-    /// By the node's clock.
+    /// The local time at which the ownership proof expires.
     pub(super) proved_until: Instant,
-    /// The disk refuses everybody else.
+    /// Whether the disk rejects all other nodes.
     pub(super) held: bool,
     pub(super) key: Option<Key>,
     pub(super) fed_at: Instant,
@@ -76,7 +77,7 @@ impl Slots {
 }
 
 impl HostDisk {
-    /// Does its right run at this time of the node's clock?
+    /// Returns whether ownership is proved at local time `now`.
     pub(super) fn is_proved(&self, now: Instant) -> bool {
         self.held && now < self.proved_until
     }
@@ -176,7 +177,7 @@ impl World {
         self.later(takes, step);
     }
 
-    /// This host has looked for a disk.
+    /// Completes a host's search for a disk.
     pub(super) fn has_looked(&mut self, number: u8, slot: Slot, place: &DiskPlace) {
         let found = self.answers(number, place);
         let found = found.map(|disk| self.host(number).slots.add(slot, disk));
@@ -184,7 +185,7 @@ impl World {
         self.hear_of_disk(number, slot, News::Found(found));
     }
 
-    /// The thread of a slot has news for that of the node.
+    /// Schedules an update from a slot's thread to the node's thread.
     pub(super) fn report(&mut self, number: u8, slot: Slot, after: Duration, news: News) {
         let life = self.hosts[&number].life;
         let step = Step::Disk {

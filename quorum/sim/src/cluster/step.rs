@@ -1,4 +1,4 @@
-//! Everything that can happen in a cluster and its surroundings.
+//! The events of the cluster simulation.
 
 use super::contender::Sent;
 use super::host::Seat;
@@ -10,73 +10,73 @@ use quorum_core::resource::{News, Order};
 use quorum_core::tenancy::custody::{self, Slot};
 use quorum_core::views::DiskPlace;
 
-/// What is still to happen.
+/// A scheduled event.
 pub(super) enum Step {
     Datagram(u8, u8, Datagram),
-    /// On this link, or never.
+    /// A message, delivered only if the connection with this number is still up.
     Message(u8, u8, u64, Message),
-    /// Two hosts see whether they reach each other.
+    /// Two hosts recheck their connectivity.
     Relink(u8, u8),
-    /// The connection to this one stands, or does so no more.
+    /// A host learns that its connection to a peer is up or down.
     Link(u8, u8, bool),
-    /// A machine that was invited begins as a new node.
+    /// An invited machine starts as a new node.
     Join(u8),
-    /// The host's timers, which were set for then.
+    /// The host's timers for this instant fire.
     Wake(u8, Instant),
-    /// Its service goes on.
+    /// The host's service resumes after a stall.
     Resume(u8),
-    /// What runs there past its lease is frozen.
+    /// The host's groups are frozen if its lease has expired.
     Freeze(u8),
-    /// Its monitors have carried this out.
+    /// The host's monitors execute an order.
     Obeyed(u8, u64, Order),
-    /// They say so.
+    /// An update from the monitors reaches the service.
     Monitors(u8, u64, News),
-    /// They tell the service of this life what they run.
+    /// The monitors report their running resources to this incarnation of the service.
     Found(u8, u64),
     /// A command reaches the disk.
     Effect(Sent),
-    /// For the arbiter of this term.
+    /// An input for the arbiter of this term.
     Arbiter {
         number: u8,
         term: u64,
         input: Input,
     },
-    /// This slot of its has news.
+    /// An update from one of the host's slots.
     Disk {
         number: u8,
         life: u64,
         slot: Slot,
         news: custody::News,
     },
-    /// This disk was looked for.
+    /// The search for a disk completes.
     Looked {
         number: u8,
         life: u64,
         slot: Slot,
         place: DiskPlace,
     },
-    /// From now on its service begins there.
+    /// The host's seat is saved for future starts.
     Seat {
         number: u8,
         life: u64,
         seat: Seat,
     },
-    /// A write has had its time.
+    /// A log write completes.
     Log {
         number: u8,
         life: u64,
         slot: Slot,
     },
-    /// Whoever asked this has waited long enough.
+    /// The request with this ticket is due for a retry.
     AskAgain(u64),
     /// libvirt on this host takes the next step of a migration.
     Libvirt(u8),
-    /// The owner looks at the hosted disks.
+    /// The owner evaluates the hosted disks.
     Choose,
 }
 
 impl Step {
-    /// The host whose service has to run for it.
+    /// Returns the host whose service must be running to handle this event.
     pub(super) const fn needs(&self) -> Option<u8> {
         match self {
             Self::Datagram(_, number, _)
@@ -102,7 +102,7 @@ impl Step {
         }
     }
 
-    /// For whoever wants to know what never ends.
+    /// Describes the event, for diagnosing endless loops.
     pub(super) fn name(&self) -> String {
         match self {
             Self::Datagram(from, to, datagram) => {

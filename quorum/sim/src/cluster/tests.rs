@@ -1,4 +1,5 @@
-//! Whole clusters from fixed seeds, and more of them on demand: `SEEDS=1000 cargo test -p quorum-sim cluster::`.
+//! Simulates whole clusters from fixed seeds. For more, run
+//! `SEEDS=1000 cargo test -p quorum-sim cluster::`.
 
 use super::{lives, lives_on_the_way, one_fault, run};
 use quorum_core::node::Guards;
@@ -37,18 +38,20 @@ fn clusters_keep_their_promises_and_heal() {
 
 #[test]
 fn a_seed_that_once_broke_a_promise_keeps_it() {
-    // The disk lost that a group had gone to a, which had no single records of that, only the whole database: the next owner
-    // started the group elsewhere as well.
+    // The bugs that these seeds found:
     //
-    // The disk lost that a group had gone to d, and c had been away: it came back, and thawed the group.
-    //
-    // Two owners began an epoch of one number, since the disk had lost the first: a member took the one for the other.
-    //
-    // An evicted node had won the disk, its log ended before it took the mark, and the node gave orders in its next epoch.
-    //
-    // The disk lost an eviction. The evicted node took it, and counted the leases without the promises that it had never given.
-    //
-    // A machine was admitted again, never heard of it, and contended by the log of its earlier life.
+    // * The disk lost a group's assignment to a, which had it only in a snapshot and not as a
+    //   record. The next owner also started the group elsewhere.
+    // * The disk lost a group's assignment to d. Node c, which had been away, returned and thawed
+    //   the group.
+    // * Two owners used the same epoch number because the disk had lost the first epoch, and a
+    //   member confused the two.
+    // * An evicted node won the disk, its log failed before the mark was written, and it gave
+    //   orders in its next epoch.
+    // * The disk lost an eviction. The evicted node took the disk and computed lease expiries
+    //   without the promises, which it had never given.
+    // * A readmitted machine never learned of its admission, and contended based on the log of its
+    //   earlier membership.
     for seed in [
         3_646_718_133,
         7_000_174,
@@ -68,9 +71,12 @@ fn a_seed_that_once_broke_a_promise_keeps_it() {
 
 #[test]
 fn clusters_that_go_to_other_quorum_disks_keep_their_promises() {
-    // Such worlds, as they were when each of these seeds was found, have shown three faults: the owner's own question brought back a
-    // wish that somebody had taken back; a bit had turned over in the owner's memory, and the new log began with that; the owner died
-    // before it had written anything on the new disk, and a node with an older copy began there with nothing.
+    // These seeds found three bugs, with the simulator as it was at the time:
+    //
+    // * The owner's own request revived a disk change that an operator had cancelled.
+    // * A bit flip in the owner's memory was copied into the new log.
+    // * The owner died before writing to the new disk, and a node with an older replica started an
+    //   empty log there.
     let seeds = [
         367, 743, 1479, 1639, 1687, 2799, 3135, 3239, 3471, 4239, 4783, 5567, 12_207,
     ];
@@ -88,7 +94,8 @@ fn clusters_that_go_to_other_quorum_disks_keep_their_promises() {
     assert!(gone >= seeds.len() as u64, "they went {gone} times");
 }
 
-/// A few of the lives in which one thing goes wrong on the way; `qctl sim cluster --one-fault` takes all of them.
+/// A sample of the single-fault runs with a disk move. `qctl sim cluster --one-fault` runs them
+/// all.
 #[test]
 fn one_fault_on_the_way_to_another_quorum_disk_leaves_one_that_counts() {
     for life in (lives() - lives_on_the_way()..lives()).step_by(331) {

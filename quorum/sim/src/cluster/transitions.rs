@@ -1,29 +1,29 @@
-//! What a node is, and what it becomes: every way that there is. A long run has to take each of them often, and any other one
-//! is a violation.
+//! All valid role transitions of a node. A long run must take each of them often, and any other
+//! transition is a violation.
 //!
-//! An owner never becomes a member at once. With its term it forgets what it has heard of other owners, and follows one only by
-//! a later grant.
+//! An owner never becomes a member directly. When its term ends, it forgets all other owners, and
+//! follows one only after a later grant.
 
 use super::World;
 use quorum_core::membership::Role;
 
-/// Where a host's node is.
+/// The role of a host's node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(super) enum Standing {
-    /// Its service does not run.
+    /// The service is not running.
     #[default]
     Down,
     Seeking,
     Member,
     Orphan,
-    /// It has the disk, and its epoch has not begun.
+    /// The node holds the disk but has not started its epoch.
     Gathering,
     Owner,
 }
 
 use Standing::{Down, Gathering, Member, Orphan, Owner, Seeking};
 
-/// Every transition that there is.
+/// All valid transitions, with their counter names.
 const ALL: &[(Standing, Standing, &str)] = &[
     (Down, Seeking, "down -> seeking"),
     (Seeking, Down, "seeking -> down"),
@@ -48,13 +48,14 @@ const ALL: &[(Standing, Standing, &str)] = &[
     (Owner, Gathering, "owner -> gathering"),
 ];
 
-/// The names under which [`Report::counts`](super::Report::counts) has the transitions that a long run takes.
+/// Returns the keys under which [`Report::counts`](super::Report::counts) lists the transitions of
+/// a long run.
 pub fn transitions() -> impl Iterator<Item = &'static str> {
     ALL.iter().map(|(_, _, name)| *name)
 }
 
 impl World {
-    /// Notes what has become of a node since the last look.
+    /// Records and validates any change in a node's role since the last check.
     pub(super) fn note_transition(&mut self, number: u8) {
         let now = self.shows(number);
         let host = self.host(number);

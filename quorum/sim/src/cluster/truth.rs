@@ -1,4 +1,5 @@
-//! What the log has, as the world knows it: every record that it acknowledged, or that a new owner has found in it.
+//! The simulator's ground truth for the log: every record that was acknowledged or that a new owner
+//! found.
 
 use quorum_core::database::{Database, Transaction};
 use quorum_core::ids::{Position, RequestId};
@@ -7,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct Truth {
     pub(super) database: Database,
     requests: BTreeMap<RequestId, Position>,
-    /// The disk has lost them, after it had acknowledged them.
+    /// The positions of the acknowledged requests that the disk has lost.
     pub(super) lost: BTreeSet<Position>,
-    /// What was given to disks of a set, whether it came to be done or not.
+    /// The records sent to the disks of a set, whether or not they were committed.
     proposed: BTreeMap<Position, Transaction>,
-    /// Everything since somebody last read it; none where nobody does.
+    /// The records since a script last read this field, or `None` if they are not collected.
     pub(super) news: Option<Vec<Transaction>>,
 }
 
@@ -26,7 +27,7 @@ impl Truth {
         }
     }
 
-    /// The log has this record.
+    /// Appends a committed record.
     pub(super) fn follow(&mut self, transaction: &Transaction) -> Result<(), String> {
         let position = transaction.position;
         if let Err(why) = self.database.follow(transaction) {
@@ -46,7 +47,7 @@ impl Truth {
         Ok(())
     }
 
-    /// A disk of a set is given this record.
+    /// Notes that a record was sent to a disk of a set.
     pub(super) fn is_proposed(&mut self, transaction: &Transaction) -> Result<(), String> {
         let position = transaction.position;
         let first = self.proposed.entry(position);
@@ -56,7 +57,8 @@ impl Truth {
         Ok(())
     }
 
-    /// An owner of a set takes everything up to there for done: what is new of that, in order.
+    /// Returns, in order, the records that become committed when a set's owner commits up to
+    /// `done`.
     pub(super) fn way_to(&self, done: Position) -> Result<Vec<Transaction>, String> {
         let (known, mut at, mut way) = (self.database.position(), done, Vec::new());
         while !self.database.knows(at) {
@@ -72,7 +74,8 @@ impl Truth {
         Ok(way)
     }
 
-    /// A new owner has read this. A record whose answer was lost may be among it.
+    /// Checks the log that a new owner has read, which may include a record whose response was
+    /// lost.
     pub(super) fn is_read(
         &mut self,
         log: &Database,
@@ -88,28 +91,30 @@ impl Truth {
         Ok(())
     }
 
-    /// The same of a log that counts no more.
+    /// Adopts the new records read from a log, without comparing the result. Used directly for a
+    /// superseded log.
     pub(super) fn is_left(&mut self, transactions: &[Transaction]) -> Result<(), String> {
         let known = self.database.position();
         let mut news = transactions.iter().filter(|one| one.position > known);
         news.try_for_each(|transaction| self.follow(transaction))
     }
 
-    /// A new owner has stored a checkpoint that is ahead of the log: a node had kept what the disk has lost.
+    /// Adopts a new owner's checkpoint if it is ahead of the log, because a node kept records that
+    /// the disk lost.
     pub(super) fn goes_on_from(&mut self, checkpoint: Database) {
         if checkpoint.position() > self.database.position() {
             self.database = checkpoint;
         }
     }
 
-    /// People have begun the cluster anew with this.
+    /// Restarts from the log of an operator's recovery.
     pub(super) fn begins_anew(&mut self, log: Database) {
         self.requests.clear();
         self.proposed.clear();
         self.database = log;
     }
 
-    /// The disk has lost what was behind this.
+    /// Rolls back to `log`, because the disk has lost all later records.
     pub(super) fn lose(&mut self, log: Database) {
         let last = log.position();
         let gone = self.requests.extract_if(.., |_, position| *position > last);

@@ -1,4 +1,4 @@
-//! A cluster and its surroundings: what comes next, and what it does.
+//! The state and event loop of a simulated cluster.
 
 use super::cables::Unplugged;
 use super::checkers::Checkers;
@@ -28,99 +28,99 @@ use quorum_core::update::Copy;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A machine is never woken twice within this.
+/// Minimum interval between two wake-ups of a host.
 const SHORTEST: Duration = Duration::from_micros(100);
 
-/// How often what goes wrong by itself, in a thousand.
+/// Rates of spontaneous faults, per thousand.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Chances {
-    /// A command to the disk takes effect at any point, and nobody hears of it.
+    /// Rate of disk commands that get no response and take effect at an arbitrary time.
     pub(super) reply_lost: u64,
-    /// Timers come late, within what the times allow for.
+    /// Rate of timers that fire late, within the allowed lateness.
     pub(super) late_timers: u64,
-    /// A grant comes again just before its node hears that the disk is its own.
+    /// Rate of grants that are redelivered just before their node learns that it holds the disk.
     pub(super) grant_again: u64,
 }
 
-/// Two services that reach each other.
+/// The connection between two services.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Link {
     pub(super) up: bool,
-    /// Counted up with each connection.
+    /// The connection's number, incremented on each reconnect.
     pub(super) number: u64,
-    /// Something was lost on it: it has to begin anew.
+    /// Whether the connection lost data and must be re-established.
     pub(super) broken: bool,
 }
 
-/// Something that goes wrong.
+/// A function that injects a fault.
 pub(super) type Fault = fn(&mut World);
 
-/// A cluster.
+/// A simulated cluster with its disks and network.
 pub struct World {
     /// The world's time.
     pub now: Instant,
     pub(super) mode: Mode,
     pub(super) times: ClusterTimes,
-    /// All on, but where it is tried whether somebody misses one.
+    /// The enabled guards: all, except when testing that a disabled guard is detected.
     pub(super) guards: Guards,
-    /// The clocks on the walls of all hosts were set ahead by this.
+    /// How far the wall clocks of all hosts have been set forward.
     pub(super) ahead: Duration,
     pub(super) hosts: BTreeMap<u8, Host>,
-    /// The first quorum disk, and those that somebody has wanted since.
+    /// The first quorum disk, followed by those requested since.
     pub(super) disks: Vec<QuorumDisk>,
-    /// A copy of the quorum disk that somebody has made.
+    /// A saved image of the quorum disk.
     #[cfg(feature = "script")]
     pub(super) kept_disk: Vec<u8>,
-    /// The cluster goes to other disks in this world.
+    /// Whether the cluster changes its quorum disks in this world.
     pub(super) goes_places: bool,
-    /// Somebody has wanted a set of them.
+    /// Whether a disk set has been requested.
     pub(super) has_set: bool,
-    /// The disk on which people have last begun the cluster anew.
+    /// The target disk of the last recovery.
     pub(super) recovered_on: Option<usize>,
-    /// None where the disks are shared ones.
+    /// The state of the hosted disks, or `None` with shared disks.
     pub(super) hosted: Option<super::hosted::Hosted>,
     pub(super) truth: Truth,
-    /// No disk answers any of these hosts.
+    /// The hosts to which no disk responds.
     pub(super) silent: BTreeSet<u8>,
     pub(super) tokens: u64,
     pub(super) network: Network,
-    /// No network leads to these hosts, and their kernels know it.
+    /// The hosts whose kernels report that all network links are down.
     pub(super) unplugged: Unplugged,
-    /// Of what the one sends to the other only promises arrive.
+    /// The (sender, receiver) pairs for which all datagrams except promises are dropped.
     pub(super) promises_alone: BTreeSet<(u8, u8)>,
-    /// The hosts whose port for changes is blocked.
+    /// The hosts whose replication port is blocked.
     pub(super) blocked: BTreeSet<u8>,
     pub(super) links: BTreeMap<(u8, u8), Link>,
-    /// So many datagrams were sent, and so many messages.
+    /// Number of datagrams sent. `messages` counts the messages on connections.
     pub(super) datagrams: u64,
     pub(super) messages: u64,
     queue: Schedule<Step>,
-    /// So many things have happened.
+    /// Number of events processed so far.
     pub(super) moment: u64,
-    /// This goes wrong just before that moment.
+    /// A fault to inject just before the event with the given number.
     pub(super) fault: Option<(u64, Fault)>,
-    /// Each write of the log takes so long; none: as long as writes take.
+    /// The duration of each log write, or `None` for the default.
     pub(super) writes_take: Option<Duration>,
     /// How much longer a new holder needs to read a log.
     pub(super) reads_take: Duration,
-    /// The next command of this host to the disk comes to no end.
+    /// The host whose next disk command gets no response.
     pub(super) spoils: Option<u8>,
-    /// The disk loses nothing that it has acknowledged.
+    /// Whether the disk never loses an acknowledged write.
     pub(super) keeps_writes: bool,
     pub(super) rng: Rng,
     pub(super) chances: Chances,
     pub(super) people: super::people::People,
     pub(super) guests: super::guests::Guests,
-    /// What must hold.
+    /// The invariant checkers.
     pub checkers: Checkers,
-    /// Faults and transitions, by their names.
+    /// The counts of faults and transitions, by name.
     pub counts: BTreeMap<&'static str, u64>,
-    /// The last things that happened; none where nobody reads them.
+    /// The most recent events, or `None` if tracing is off.
     pub timeline: Option<Vec<String>>,
 }
 
 impl World {
-    /// A cluster of the first `nodes` of these hosts, with these groups; the other hosts belong to none.
+    /// Creates one host per clock. The first `nodes` hosts form a cluster with the given groups.
     pub(super) fn new(
         mode: Mode,
         times: ClusterTimes,
@@ -133,7 +133,7 @@ impl World {
         Self::with_log(mode, times, clocks, log, seed)
     }
 
-    /// The same for the cluster in this log.
+    /// Like `new`, but with the cluster described by `log`.
     pub(super) fn with_log(
         mode: Mode,
         times: ClusterTimes,
@@ -224,7 +224,7 @@ impl World {
         }
     }
 
-    /// It is noon when the world begins.
+    /// Returns the wall-clock time. A world starts at noon.
     pub(super) fn wall(&self) -> placement::Clock {
         let passed = self.now.elapsed_since_zero() + self.ahead;
         let minute = (12 * 60 + passed.as_secs() / 60) % (24 * 60);
@@ -238,13 +238,14 @@ impl World {
         self.hosts.get_mut(&number).expect("hosts stay")
     }
 
-    /// Is it a node of the cluster? One that was evicted is none, and does not hear of it.
+    /// Returns whether a host is a node of the cluster. An evicted node is not, although it is
+    /// never notified.
     pub(super) fn belongs(&self, number: u8) -> bool {
         let key = format!("nodes/{}/number", node_name(number));
         self.truth.database.get(&key).is_some()
     }
 
-    /// Whoever owns the disk and gives orders.
+    /// Returns the node that owns the disk and gives orders.
     pub(super) fn owner(&self) -> Option<u8> {
         let mut hosts = self.hosts.iter();
         let found = hosts.find(|(_, host)| host.standing == Standing::Owner);
@@ -255,7 +256,7 @@ impl World {
         self.queue.put(self.now + after, step);
     }
 
-    /// Lets so much time pass.
+    /// Runs the world for `span`.
     pub fn run(&mut self, span: Duration) {
         let end = self.now + span;
         while let Some(at) = self.queue.next_at().filter(|at| *at <= end) {
@@ -275,7 +276,7 @@ impl World {
         self.now = end;
     }
 
-    /// Has something happened that must not?
+    /// Returns whether an invariant has been violated.
     #[must_use]
     pub fn is_broken(&self) -> bool {
         !self.checkers.violations.is_empty()
@@ -372,7 +373,7 @@ impl World {
         }
     }
 
-    /// Calls a node, carries out what it wants, and looks at what has become of it.
+    /// Calls `change` on a node, executes its outputs, and runs the checkers.
     pub(super) fn with(&mut self, number: u8, change: impl FnOnce(&mut Node, Now)) {
         self.with_custody(number, |custody, node, now| {
             change(node, now);
@@ -380,7 +381,7 @@ impl World {
         });
     }
 
-    /// The same for its custody.
+    /// Like `with`, but also gives access to the quorum disk manager.
     pub(super) fn with_custody(
         &mut self,
         number: u8,
@@ -401,7 +402,7 @@ impl World {
 
     // ------------------------------------------------------------------ time
 
-    /// Sees to it that the host is woken for what comes next.
+    /// Schedules a wake-up for the host's next deadline.
     pub(super) fn arm(&mut self, number: u8) {
         let host = &self.hosts[&number];
         let Some(node) = &host.node else { return };
@@ -425,7 +426,7 @@ impl World {
         let now = self.shows(number);
         let host = self.host(number);
         if host.wakes_at != Some(at) {
-            return; // its timers were set anew since
+            return; // the timers have been rescheduled
         }
         host.wakes_at = None;
         let due = host.node.as_ref().and_then(Node::next_deadline);
@@ -440,7 +441,7 @@ impl World {
                 self.count("deadline stands still");
             }
         }
-        // The file follows the copy now and then, so that a restart may find an older one.
+        // Save the replica only occasionally, so that a restart may find a stale file.
         if self.rng.chance(100) {
             self.host(number).save();
         }
@@ -449,7 +450,8 @@ impl World {
 
     // ----------------------------------------------------------------- hosts
 
-    /// The host's service starts from a file, and asks the monitors what they run.
+    /// Starts a host's service from `file`. The service asks the monitors for their running
+    /// resources.
     pub(super) fn start(&mut self, number: u8, file: Copy) {
         let now = self.time(number);
         let (times, guards, started_at) = (self.times, self.guards, self.now);
@@ -471,7 +473,7 @@ impl World {
         };
         let mut node = Node::new(origin, now).with_guards(guards);
         node.reached(now, is_plugged_in);
-        // The monitors carry out first what an earlier service has ordered.
+        // The monitors first finish the orders of the previous service.
         let (tell_at, life) = (host.monitors.busy_until, host.life);
         let are_busy = tell_at > Instant::ZERO && tell_at >= started_at;
         if !are_busy {
@@ -493,7 +495,7 @@ impl World {
         self.with(number, |_, _| {});
     }
 
-    /// A node starts. One that was admitted a moment ago has nothing but the numbers of the others.
+    /// Starts a node. A newly admitted one knows only the numbers of its peers.
     pub(super) fn join(&mut self, number: u8) {
         let others = self.hosts.keys().filter(|other| **other != number);
         let known = others.filter(|other| self.belongs(**other));
@@ -506,13 +508,13 @@ impl World {
         }
     }
 
-    /// From the file as it is.
+    /// Starts a host's service from its latest file.
     pub(super) fn start_again(&mut self, number: u8) {
         let file = self.hosts[&number].files.back().cloned();
         self.start(number, file.unwrap_or_default());
     }
 
-    /// Its service is gone. What runs on the host is not.
+    /// Terminates a host's service and leaves its groups running.
     pub(super) fn end(&mut self, number: u8) {
         let slots: Vec<_> = self.hosts[&number].slots.all.keys().copied().collect();
         for slot in slots {
@@ -534,7 +536,7 @@ impl World {
         }
     }
 
-    /// The whole host is gone.
+    /// Kills a host, including its groups.
     pub(super) fn kill(&mut self, number: u8) {
         self.end(number);
         self.host(number).monitors.die();
@@ -542,7 +544,7 @@ impl World {
         Checkers::look_at_groups(self);
     }
 
-    /// Its service does nothing for so long; its monitors do.
+    /// Stalls a host's service for `span`. Its monitors keep running.
     pub(super) fn stall(&mut self, number: u8, span: Duration) {
         let (until, stalled_at) = (self.now + span, self.now);
         let host = self.host(number);
@@ -613,7 +615,7 @@ impl World {
         Checkers::look_at_groups(self);
     }
 
-    /// When what runs on a host has to stand still, by its clock: as late as it may be.
+    /// Returns the latest allowed local time at which a host's groups freeze.
     fn freezes_at(&self, number: u8) -> Option<Instant> {
         let host = &self.hosts[&number];
         let stop = if host.by_signals {
@@ -649,7 +651,7 @@ impl World {
     }
 }
 
-/// Each start of a host's service has a life of its own.
+/// Returns the unique incarnation ID for one start of a host's service.
 const fn life_of(number: u8, start: u64) -> Life {
     Life((number as u64) << 32 | start)
 }

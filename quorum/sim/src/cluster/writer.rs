@@ -1,4 +1,4 @@
-//! Each slot's way to its log: what was ordered, one after the other, as the service's thread does it.
+//! Executes each slot's log jobs in order, as the service's log thread does.
 
 use super::World;
 use super::checkers::Checkers;
@@ -19,16 +19,16 @@ enum Job {
     Log(LogJob),
 }
 
-/// The log in a slot's hands.
+/// A slot's log handle and job queue.
 #[derive(Default)]
 pub(super) struct Writer {
     open: Option<Open>,
-    /// That of the last claim that was begun.
+    /// The ticket of the last claim that was started.
     ticket: u64,
     queue: VecDeque<Job>,
-    /// The first job is under way.
+    /// Whether the first job is in progress.
     works: bool,
-    /// The first job has met a silent disk, and waits until then.
+    /// When the first job times out, if the disk is unresponsive.
     gives_up_at: Option<Instant>,
 }
 
@@ -55,7 +55,7 @@ impl World {
         self.work(number, slot);
     }
 
-    /// Anybody may read the log, if the disk answers.
+    /// Reads the log, which any node may do if the disk responds.
     pub(super) fn look_at_log(&mut self, number: u8, slot: Slot) {
         let Some((disk, held)) = self.slot(number, slot).map(|one| (one.disk, one.held)) else {
             return;
@@ -76,7 +76,8 @@ impl World {
         self.report(number, slot, Duration::ZERO, News::Seen(seen));
     }
 
-    /// The term is over, or the service. What was sent may have taken effect, and nobody hears of it.
+    /// Closes the log when the term ends or the service exits. A write in flight may still land
+    /// without being reported.
     pub(super) fn close(&mut self, number: u8, slot: Slot) {
         let Some(one) = self.slot(number, slot) else {
             return;
@@ -103,17 +104,19 @@ impl World {
         self.note_stored(&job, &news);
         if matches!(news.first(), Some(LogNews::Durable(_))) && !self.disks[disk].is_former {
             self.count("record landed unknown to its owner");
-            // It is void once a later owner has claimed this log, although a disk that was given back takes the write.
+            // The record is void once a later owner has claimed this log, although a released disk
+            // accepts the write.
             let present = self.truth.database.position().epoch;
             let moves = moves.filter(|one| one.position.epoch >= present);
-            // Whoever reads it goes there at once, and nobody claims this log again.
+            // Any node that reads the record moves to the new disk at once, so this log is never
+            // claimed again.
             if let Some(Err(why)) = moves.map(|one| self.truth.follow(&one)) {
                 self.checkers.blame(self.now, why);
             }
         }
     }
 
-    /// The next job, if none is under way.
+    /// Starts the next job, unless one is in progress.
     fn work(&mut self, number: u8, slot: Slot) {
         let (milliseconds, reads_take) = (self.rng.below(20), self.reads_take);
         let Some(writer) = self.slot(number, slot).map(|one| &mut one.writer) else {
@@ -130,7 +133,7 @@ impl World {
         self.later(takes + reading, Step::Log { number, life, slot });
     }
 
-    /// The first job has had its time.
+    /// Completes the first job after its simulated delay.
     pub(super) fn write(&mut self, number: u8, slot: Slot) {
         let bound = self.times.arbitration.command_bound;
         let (now, life) = (self.now, self.hosts[&number].life);
@@ -149,7 +152,7 @@ impl World {
         }
         (writer.works, writer.gives_up_at) = (false, None);
         let Some(mut job) = writer.queue.pop_front() else {
-            return; // it was closed meanwhile
+            return; // the log was closed meanwhile
         };
         if let Job::Log(LogJob::Append(records)) = &mut job {
             while let Some(Job::Log(LogJob::Append(more))) = writer.queue.front_mut() {
@@ -169,7 +172,7 @@ impl World {
         self.work(number, slot);
     }
 
-    /// The log of this disk, which takes what this node writes if the disk does.
+    /// Returns the disk's log, set to admit the node's writes only if the disk does.
     fn admitting(&mut self, disk: usize, number: u8) -> Port {
         let admits = !self.is_silent(disk, number) && {
             self.tokens += 1;
@@ -215,14 +218,14 @@ impl World {
         opened
     }
 
-    /// What a new owner finds on a single disk is true.
+    /// Updates the ground truth from the log that a new owner read on a single disk.
     fn has_read(&mut self, disk: usize, log: &Database, transactions: &[Transaction]) {
         let read = if self.disks[disk].is_former || log.views().cluster.disks.is_some() {
             Ok(())
         } else if self.quorum_disk_of(log) == disk && !self.is_past_one_disk() {
             self.truth.is_read(log, transactions)
         } else {
-            // It counts no more. Its last record may be news to everybody.
+            // This log is superseded, but its last record may still be unknown to all nodes.
             self.truth.is_left(transactions)
         };
         read.unwrap_or_else(|why| self.checkers.blame(self.now, why));
@@ -267,7 +270,7 @@ impl World {
         }
     }
 
-    /// Every later owner has this record.
+    /// Marks a record as committed, so that every later owner must have it.
     pub(super) fn is_done(&mut self, transaction: &Transaction) {
         if super::counts::is_failover(transaction) {
             self.count("failover");

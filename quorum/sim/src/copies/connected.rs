@@ -5,8 +5,8 @@ use super::world::{Shape, World};
 use crate::typed::{Words, verb};
 use quorum_core::copies::{Action, Data, Inspection, Link, Look, Role, Steward};
 
-/// The group has been given to b, whose copy looks like this. Returns the set that b has recorded,
-/// and what that entry allows.
+/// Moves the group to b, whose copy has the given role and link. Returns the set of current copies
+/// that b records, and the actions that this entry allows.
 fn start_on_b(role: Role, link: Option<Link>) -> (Vec<String>, Vec<Action>) {
     let mut world = World::new(Shape {
         copies: 2,

@@ -1,10 +1,10 @@
-//! One copy of one resource, and what replication does between the copies of a resource.
+//! A model of a resource's copies and of the replication between them.
 
 use quorum_core::copies::{Data, Link, Look, Role};
 use quorum_core::ids::Position;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The numbers of writes.
+/// A set of write IDs.
 pub(super) type Writes = BTreeSet<u32>;
 
 #[derive(Clone, Debug)]
@@ -12,14 +12,14 @@ pub(super) struct Copy {
     pub(super) data: Data,
     pub(super) writes: Writes,
     pub(super) role: Role,
-    /// The node that it follows.
+    /// The node that this copy follows.
     pub(super) source: Option<String>,
     pub(super) is_connected: bool,
-    /// It has everything that its source has.
+    /// Whether this copy has all of its source's writes.
     pub(super) is_level: bool,
-    /// The copies that its writes wait for.
+    /// The copies that this copy's writes wait for.
     pub(super) awaited: BTreeSet<String>,
-    /// The writes that it has taken and not acknowledged.
+    /// The writes that were accepted but not yet acknowledged.
     pub(super) pending: Writes,
     pub(super) wants_promotion: bool,
 }
@@ -44,12 +44,13 @@ impl Copy {
     }
 }
 
-/// The copies of one resource, by their nodes.
+/// The copies of one resource, by node.
 #[derive(Clone, Debug)]
 pub(super) struct Resource {
     pub(super) copies: BTreeMap<String, Copy>,
     pub(super) acknowledged: Writes,
-    /// A standby stays whole while it catches up, and lags unless writes wait for it.
+    /// Whether replication ships a log: a standby then stays consistent while it catches up, and
+    /// lags unless writes wait for it.
     pub(super) ships_log: bool,
     last: u32,
 }
@@ -119,7 +120,7 @@ impl Resource {
         }
     }
 
-    /// Connects a standby, or finishes filling a connected one. Returns what has happened.
+    /// Connects a standby, or finishes filling a connected one. Returns a description of the step.
     pub(super) fn catch_up(&mut self, node: &str) -> Option<&'static str> {
         let source = self.copies[self.copies[node].source.as_ref()?].clone();
         let stays_whole = self.ships_log || source.awaited.contains(node);
@@ -138,7 +139,8 @@ impl Resource {
         Some("is connected")
     }
 
-    /// One write on this primary. Returns the nodes that have it, if it is acknowledged.
+    /// Performs one write on a primary. Returns the nodes that have the write, if it is
+    /// acknowledged.
     pub(super) fn write(&mut self, node: &str, waits: bool) -> Option<Vec<String>> {
         self.last += 1;
         let (write, ships_log) = (self.last, self.ships_log);
@@ -164,7 +166,7 @@ impl Resource {
         let is_done = |name: &String| !waits || have.contains(name) || has_failed(name);
         let is_acknowledged = awaited.iter().all(is_done);
         if have.is_empty() {
-            // With no disk at all the write fails, and so do those that waited.
+            // With no working disk, this write and all pending ones fail.
             self.copy(node).pending.clear();
             return None;
         }

@@ -1,14 +1,14 @@
-//! A replicated group: the shipped steward, judge and planner around copies that hold numbered writes.
+//! Simulates a replicated group: the production replica controller, change validation and planner,
+//! with model copies that hold numbered writes.
 //!
-//! Leases and the log are given, because [`crate::cluster`] tests them. Everything between them is a
-//! separate event, so a script or a seed can put any fault between any two steps.
+//! Leases and the log are assumed to work, because [`crate::cluster`] tests them. Every other step
+//! is a separate event, so a script or a seed can inject any fault between any two steps.
 //!
-//! | checked after each event | |
-//! |---|---|
-//! | a copy that is promoted, or acknowledges a write | has every acknowledged write |
-//! | a whole copy that the record names | has every acknowledged write, unless its disk has failed |
+//! After each event, these copies must have every acknowledged write:
+//! * a copy that is promoted or acknowledges a write;
+//! * a complete copy that the record lists as current, unless its disk has failed.
 //!
-//! Only an operator who accepts a loss makes acknowledged writes disappear.
+//! Acknowledged writes disappear only when an operator accepts a loss.
 
 #[cfg(test)]
 #[cfg(feature = "script")]

@@ -1,4 +1,5 @@
-//! The owner and its log: the shipped judge and planner, and entries that are not durable yet.
+//! The owner and its log: the production change validation and planner, and entries that are not
+//! yet durable.
 
 use quorum_core::change::{Change, Verb};
 use quorum_core::copies::Question;
@@ -6,16 +7,16 @@ use quorum_core::database::{Database, Refusal, Transaction, What};
 use quorum_core::ids::{ClusterId, NodeNumber, Position};
 use quorum_core::placement::{Clock, Seen, plan};
 
-/// The name of the one group.
+/// The name of the only group.
 pub(super) const GROUP: &str = "db";
 
-/// The answer to a question.
+/// A request to record the current copies, with its result.
 #[derive(Clone, Debug)]
 pub(super) struct Answer {
     pub(super) node: String,
-    /// Which start of that node's service has asked.
+    /// The incarnation of the service that sent the request.
     pub(super) life: u32,
-    /// Which of its questions this is.
+    /// The request's sequence number on that node.
     pub(super) ticket: u32,
     pub(super) question: Question,
     pub(super) entry: Option<Position>,
@@ -26,7 +27,7 @@ pub(super) struct Owner {
     pub(super) newest: Database,
     pub(super) durable: Database,
     pub(super) clock: Clock,
-    /// Answers that wait for the log.
+    /// The replies that wait for the log to become durable.
     pub(super) held: Vec<Answer>,
 }
 
@@ -45,7 +46,7 @@ impl Owner {
         owner
     }
 
-    /// Another owner continues from what is durable.
+    /// Replaces the owner with one that continues from the durable state.
     pub(super) fn succeed(&mut self) {
         self.newest = self.durable.clone();
         self.held.clear();
@@ -54,7 +55,7 @@ impl Owner {
         self.durable = self.newest.clone();
     }
 
-    /// Makes everything durable, and returns the answers that have waited for it.
+    /// Makes all entries durable, and returns the replies that were waiting.
     pub(super) fn flush(&mut self) -> Vec<Answer> {
         self.durable = self.newest.clone();
         std::mem::take(&mut self.held)
@@ -68,7 +69,7 @@ impl Owner {
         Ok(self.newest.position())
     }
 
-    /// One round of the planner. Returns its reasons.
+    /// Runs one round of the planner, and returns the reasons for its orders.
     pub(super) fn plan(&mut self, seen: &Seen) -> Vec<String> {
         let mut reasons = Vec::new();
         for order in plan(&self.newest, seen, self.next(), self.clock) {

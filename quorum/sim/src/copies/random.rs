@@ -1,10 +1,10 @@
-//! Worlds from a seed: faults between any two steps, then healing, after which all copies have to
-//! become current.
+//! Seeded random worlds, with faults between any two steps. After the faults are repaired, all
+//! copies must become current.
 //!
-//! The faults are power losses, cut links between copies, nodes that the cluster does not hear, leases
-//! that end, restarts of services and resources, disks that fail or are replaced, questions and answers
-//! that are late, lost, repeated or abandoned, and owners that die with entries that are not durable.
-//! Operators move, stop and start the group, and accept losses.
+//! The faults are power losses, cut links between copies, unreachable nodes, expired leases,
+//! restarts of services and resources, failed or replaced disks, and owners that die before their
+//! entries are durable. Requests and replies may be late, lost, repeated or abandoned. Operators
+//! move, stop and start the group, and accept losses.
 
 use super::owner::GROUP;
 use super::world::{Shape, World};
@@ -12,24 +12,24 @@ use crate::rng::Rng;
 use quorum_core::change::Verb;
 use quorum_core::copies::{Data, Link, Role};
 
-/// The events of one world before it heals.
+/// Number of events in a world's fault phase.
 const EVENTS: u32 = 1500;
 
-/// What has happened in a world.
+/// The statistics of one world.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Tally {
-    /// The writes that were acknowledged and are still there.
+    /// Number of acknowledged writes that survived.
     pub writes: usize,
-    /// The promotions.
+    /// Number of promotions.
     pub promotions: u64,
-    /// The faults.
+    /// Number of injected faults.
     pub faults: u64,
 }
 
-/// Plays the world of this seed.
+/// Runs the world generated from `seed`.
 ///
 /// # Errors
-/// The property that was broken.
+/// Returns the violated property.
 pub fn run(seed: u64, shape: Shape) -> Result<Tally, String> {
     let (mut rng, mut world) = (Rng(seed), World::new(shape));
     let (fault_per_mille, mut faults) = (5 + rng.below(60), 0);
@@ -129,7 +129,8 @@ fn start_from(node: String) -> Verb {
     }
 }
 
-/// The check of a mirror fails when its disk has failed and no other copy is connected.
+/// Restarts each primary whose disk has failed and that has no connected copy, as a mirror's health
+/// check would.
 fn check_primaries(world: &mut World) {
     for name in world.names() {
         for index in 0..world.resources.len() {

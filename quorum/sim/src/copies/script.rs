@@ -1,34 +1,35 @@
-//! The scripts under `testscripts/copies`. Members read the durable database before each command.
+//! Runs the scripts in `testscripts/copies`. Members read the durable database before each command.
 //!
 //! ```text
-//! copies N [resources=N] [--postgresql] [--new]   db runs on a with N current copies, or has never run
-//! step N                    the steward of this node takes one step
-//! deliver N [--oldest]      the owner judges this node's newest question, or its oldest
-//! flush                     the log makes everything durable
-//! hear N [--oldest]         this node's newest answer arrives, or its oldest, perhaps not for the first time
-//! record N                  step, deliver, flush and hear
-//! plan                      one round of the planner, which becomes durable
-//! catch-up N                its standby connects, or finishes catching up
-//! write N                   a client writes there
-//! settle                    everything happens that needs no person; prints the result
-//! cut N | mend N            the link between its copy and the others
-//! isolate N | expire N      the cluster does not hear it; its lease is over
-//! off N… | on N…            its power; `off` also ends its lease, and `on` gives it a new one
-//! restart N | give-up N     its service restarts; it stops waiting for an answer
+//! copies N [resources=N] [--postgresql] [--new]
+//!                        db runs on a with N current copies, or with --new, has never run
+//! step N                 N's replica controller takes one step
+//! deliver N [--oldest]   the owner handles N's newest or oldest request
+//! flush                  makes all log entries durable
+//! hear N [--oldest]      delivers N's newest or oldest reply, possibly as a duplicate
+//! record N               step, deliver, flush and hear
+//! plan                   runs the planner once, and makes its orders durable
+//! catch-up N             N's standby connects, or finishes catching up
+//! write N                a client writes to N
+//! settle                 runs all automatic steps, and prints the result
+//! cut N                  cuts the links between N's copy and the others
+//! isolate N | expire N   N becomes unreachable; N's lease expires
+//! off N… | on N…         powers nodes off, ending their leases, or on, with new leases
+//! restart N | give-up N  N's service restarts; N stops waiting for a reply
 //! disk-fails N | new-disk N
-//! owner-dies                with the entries that are not durable
-//! recover N                 an operator recovers the log from this node's database
-//! qctl NOUN VERB …          an operator's command
+//! owner-dies             the owner dies, losing the entries that are not durable
+//! recover N              an operator recovers the log from N's database
+//! qctl NOUN VERB …       an operator's command
 //! ```
 //!
-//! `--resource:N` chooses another resource than the first.
+//! `mend N` undoes `cut N`. `--resource:N` selects a resource other than the first.
 
 use super::world::{Shape, World, set};
 use crate::typed::{Words, verb};
 use goldenscript::{Command, Context};
 use std::error::Error;
 
-/// Plays one script.
+/// The runner for one script.
 #[derive(Debug, Default)]
 pub struct Script(Option<World>);
 

@@ -1,5 +1,5 @@
-//! The nodes of a replicated group, and every event that can happen to them. Each returns what has
-//! happened, in words.
+//! The nodes of a replicated group, and all events that affect them. The event methods return a
+//! description of their outcome.
 
 use super::copy::{Copy, Resource};
 use super::owner::{Answer, GROUP, Owner};
@@ -12,26 +12,26 @@ use quorum_core::views::{Assignment, Group};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// What a world consists of.
+/// The parameters of a world.
 #[derive(Clone, Copy, Debug)]
 pub struct Shape {
     /// The number of nodes, each with a copy: 2 to 5.
     pub copies: usize,
     /// The number of replicated resources in the group.
     pub resources: usize,
-    /// Copies behave like PostgreSQL's standbys, and otherwise like DRBD's.
+    /// Whether copies behave like PostgreSQL standbys rather than DRBD peers.
     pub ships_log: bool,
-    /// Writes wait for a lost copy. A world without this shows that the checks notice a loss.
+    /// Whether writes wait for a lost copy. Disabling this shows that the checks detect data loss.
     pub writes_wait: bool,
 }
 
-/// How a node stands with the cluster.
+/// A node's membership state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Reach {
     Member,
-    /// It is not heard, and its lease still runs.
+    /// The node is unreachable, but its lease is still valid.
     Unheard,
-    /// Its lease is over, so what it runs is frozen.
+    /// The node's lease has expired, so its groups are frozen.
     Expired,
 }
 
@@ -39,7 +39,7 @@ pub(super) enum Reach {
 pub(super) struct Node {
     pub(super) is_on: bool,
     pub(super) reach: Reach,
-    /// The link between its copies and the others is cut.
+    /// Whether the links between this node's copies and the others are cut.
     pub(super) is_cut: bool,
     database: Database,
     steward: Steward,
@@ -49,7 +49,7 @@ pub(super) struct Node {
     runs: Option<Position>,
     stopped: Option<Position>,
     failed: Option<FailureSeen>,
-    /// The last accepted loss that its copies have followed. It is on its disk.
+    /// The last accepted loss that the node's copies reflect. Stored on the node's disk.
     history: Option<Position>,
 }
 
@@ -59,9 +59,9 @@ pub(super) struct World {
     pub(super) owner: Owner,
     pub(super) nodes: BTreeMap<String, Node>,
     pub(super) resources: Vec<Resource>,
-    /// Questions on their way, the oldest first. They outlive their senders.
+    /// The requests in flight, oldest first. They outlive their senders.
     pub(super) questions: Vec<Answer>,
-    /// Answers on their way. They can arrive more than once.
+    /// The replies in flight, which may be delivered more than once.
     pub(super) answers: Vec<Answer>,
     /// The last accepted loss whose copy has been promoted.
     forgiven: Option<Position>,
@@ -70,7 +70,7 @@ pub(super) struct World {
 }
 
 impl World {
-    /// A cluster with a group that has never run.
+    /// Creates a cluster with a group that has never run.
     pub(super) fn new(shape: Shape) -> Self {
         let names = ["a", "b", "c", "d", "e"].into_iter().take(shape.copies);
         let names: Vec<String> = names.map(str::to_owned).collect();
@@ -166,7 +166,8 @@ impl World {
         resources.all(|resource| resource.copies[node].role == Role::Primary)
     }
 
-    /// A member reads the durable database, and starts or stops the group's resources by it.
+    /// Makes a member read the durable database, and start or stop the group's resources
+    /// accordingly.
     pub(super) fn read(&mut self, name: &str) {
         let durable = self.owner.durable.clone();
         let node = self.node(name);
@@ -185,7 +186,7 @@ impl World {
         }
         node.failed = None;
         for resource in &mut self.resources {
-            // A primary that has lost the group is left to the steward.
+            // The replica controller handles a primary that has lost the group.
             if mine.is_some() && resource.copies[name].role == Role::Primary {
                 resource.part(name);
             }
@@ -214,7 +215,7 @@ impl World {
         Some(duty)
     }
 
-    /// The steward of this node takes one step.
+    /// Runs one step of a node's replica controller.
     pub(super) fn step(&mut self, name: &str) -> Option<String> {
         let duty = self.duty(name).filter(|_| self.nodes[name].is_on)?;
         let looks: Vec<_> = self.resources.iter().map(|one| one.look(name)).collect();
@@ -302,7 +303,7 @@ impl World {
         format!("{name} is primary")
     }
 
-    /// The owner judges one of the questions that are on their way.
+    /// Delivers a request to the owner, which validates it.
     pub(super) fn deliver(&mut self, index: usize) -> String {
         let mut answer = self.questions.remove(index);
         let verb = Verb::RecordCopies {
@@ -325,7 +326,7 @@ impl World {
         self.answers.extend(answers);
     }
 
-    /// One of the answers arrives. The service matches it to its question by a ticket.
+    /// Delivers a reply. The service matches it to its request by ticket.
     pub(super) fn hear(&mut self, index: usize) -> Vec<String> {
         let answer = self.answers[index].clone();
         let name = &answer.node;
@@ -346,14 +347,14 @@ impl World {
         self.owner.plan(&seen)
     }
 
-    /// An operator's command.
+    /// Executes an operator's command.
     pub(super) fn command(&mut self, verb: Verb) -> Result<(), String> {
         let seen = self.seen();
         let judged = self.owner.judge(verb, &seen);
         judged.map(drop).map_err(|refusal| refusal.text)
     }
 
-    /// An operator recovers the log from this node's database.
+    /// Recovers the log from a node's database, as an operator would.
     #[cfg(feature = "script")]
     pub(super) fn recover(&mut self, name: &str) {
         use quorum_core::database::{Effect, What};
@@ -370,8 +371,8 @@ impl World {
         self.flush();
     }
 
-    /// A client writes to one resource on this node. Returns the nodes that have the write, if it is
-    /// acknowledged.
+    /// Sends a client write to one resource on a node. Returns the nodes that have the write, if it
+    /// is acknowledged.
     pub(super) fn write(&mut self, name: &str, index: usize) -> Result<Vec<String>, &'static str> {
         let (node, is_excused) = (&self.nodes[name], self.is_loss_pending());
         let resource = &mut self.resources[index];
@@ -420,7 +421,8 @@ impl World {
         }
     }
 
-    /// The node is on and gets a lease, which names everything that the owner has begun to write.
+    /// Powers a node on and grants it a lease, whose position covers all entries that the owner has
+    /// begun to write.
     pub(super) fn join(&mut self, name: &str) {
         self.flush();
         let node = self.node(name);
@@ -438,7 +440,7 @@ impl World {
         self.node(name).steward.give_up();
     }
 
-    /// One resource fails and starts again on the same node.
+    /// Fails one resource and restarts it on the same node.
     pub(super) fn restart_resource(&mut self, name: &str, index: usize) {
         if self.resources[index].copies[name].role == Role::Primary {
             self.resources[index].part(name);
@@ -463,7 +465,7 @@ impl World {
         copy.pending.clear();
     }
 
-    /// The node is switched off, and gets empty disks.
+    /// Powers a node off and gives it empty disks.
     pub(super) fn replace_disks(&mut self, name: &str) {
         self.take_power(name);
         for resource in &mut self.resources {
@@ -471,7 +473,7 @@ impl World {
         }
     }
 
-    /// Whether an operator has accepted a loss that has not happened yet.
+    /// Returns whether an operator has accepted a loss that has not happened yet.
     fn is_loss_pending(&self) -> bool {
         let record = self.group().and_then(|group| group.copies.as_ref());
         record.is_some_and(|record| record.accepted != self.forgiven)
@@ -495,7 +497,7 @@ impl World {
         }
     }
 
-    /// Lets everything happen that needs no person, until nothing is left.
+    /// Runs all steps that need no operator, until the world is stable.
     pub(super) fn settle(&mut self) -> Vec<String> {
         let mut all = Vec::new();
         for _ in 0..200 {
@@ -514,7 +516,7 @@ impl World {
             });
             for name in self.names() {
                 self.read(&name);
-                // Every answer has arrived, so a question that is still open has none.
+                // All replies have been delivered, so an open request will never get one.
                 self.give_up(&name);
                 if self.nodes[&name].reach == Reach::Member {
                     round.extend(self.step(&name));
@@ -533,7 +535,7 @@ impl World {
         all
     }
 
-    /// Whether the group runs, and every copy is current.
+    /// Returns whether the group is running and every copy is current.
     pub(super) fn is_well(&self) -> bool {
         self.group().is_some_and(|group| {
             let current = group.copies.as_ref().map(|record| record.current.len());
@@ -541,7 +543,7 @@ impl World {
         })
     }
 
-    /// Where the group is, and its record.
+    /// Describes the group's state and its current copies.
     pub(super) fn summary(&self) -> String {
         let state = state_of(&self.owner.durable, &self.seen(), self.owner.clock, GROUP);
         let state = state.map_or("is gone".into(), |state| state.to_string());
@@ -551,7 +553,7 @@ impl World {
     }
 }
 
-/// Names as `{a,b}`.
+/// Formats names as `{a,b}`.
 pub(super) fn set<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     let names: BTreeSet<&str> = names.into_iter().map(String::as_str).collect();
     format!("{{{}}}", Vec::from_iter(names).join(","))

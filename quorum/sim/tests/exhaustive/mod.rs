@@ -1,4 +1,4 @@
-//! Small worlds, every schedule of them, up to a bound; the full search is the example `exhaustive`.
+//! Model-checks small worlds up to a state limit. The `exhaustive` example runs the full search.
 
 mod model;
 
@@ -7,7 +7,7 @@ use quorum_core::arbitration::{Guards, Mode};
 use quorum_sim::exhaustive::Scope;
 use stateright::{Checker as _, Model as _};
 
-/// States that are generated in an ordinary test run.
+/// Number of states to generate in an ordinary test run.
 const STATES: usize = 60_000;
 
 fn violations(mode: Mode, nodes: usize, faults: u8, guards: Guards) -> Vec<String> {

@@ -1,4 +1,4 @@
-//! The small worlds of [`quorum_sim::exhaustive`], for the model checker.
+//! Adapts the small worlds of [`quorum_sim::exhaustive`] to the model checker.
 
 use quorum_sim::exhaustive::{Action, Scope, World};
 use stateright::{Model, Property};

@@ -1,5 +1,5 @@
-//! A guest that migrates, with one fault at every moment and with many at random. `STEP=1` plays every life, and `SEEDS` sets the
-//! number of random worlds.
+//! Tests of live migration, with one fault at every moment and with many at random. `STEP=1` runs
+//! every single-fault scenario, and `SEEDS` sets the number of random worlds.
 
 use quorum_core::node::Guards;
 use quorum_sim::cluster::{Report, lives, lives_with_guests, one_fault, run_with_guests};
@@ -9,7 +9,8 @@ fn number(name: &str) -> Option<usize> {
     std::env::var(name).ok()?.parse().ok()
 }
 
-/// Plays these worlds, and checks that guests have moved, failed to, and been resumed.
+/// Runs the given worlds, and checks that they cover successful migrations, failed ones and resumed
+/// guests.
 fn play(numbers: impl Iterator<Item = u64>, live: fn(u64, Guards, bool) -> Report) {
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
     for number in numbers {

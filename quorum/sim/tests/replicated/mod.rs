@@ -1,4 +1,4 @@
-//! Replicated groups from seeds. `SEEDS=100000` searches further.
+//! Seeded random tests of replicated groups. Set `SEEDS=100000` for a longer search.
 
 use quorum_sim::cluster::DatabaseTally;
 use quorum_sim::copies::{Shape, run};

@@ -1,4 +1,4 @@
-//! Whole clusters that scripts tell.
+//! Helpers for running whole-cluster scripts.
 
 use goldenscript::{Command, Context, Runner};
 use quorum_core::node::Guards;
@@ -16,7 +16,8 @@ impl Runner for Whole {
     }
 }
 
-/// What comes out of the script of a whole cluster with these guards. A machine that stops with its reason has failed, too.
+/// Runs a cluster script with `guards` and returns its output. A panic in a machine counts as a
+/// failure.
 pub(crate) fn of_cluster(guards: Guards, text: &str) -> Result<String, String> {
     let script = Script::with(guards);
     let tells = move || goldenscript::generate(&mut Whole(script), text);

@@ -1,4 +1,4 @@
-//! The scripts of this package: worlds that are told step by step, with every checker after every step.
+//! Helpers for running this package's arbitration scripts, with all checkers run after every step.
 
 use goldenscript::{Command, Context, Runner};
 use quorum_core::arbitration::Guards;
@@ -24,7 +24,7 @@ impl Runner for Told {
     }
 }
 
-/// The text of a script.
+/// Reads a script.
 pub(crate) fn text(folder: &str, script: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("testscripts")
@@ -33,7 +33,7 @@ pub(crate) fn text(folder: &str, script: &str) -> String {
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// What comes out of a script with these guards: its text, or why it failed.
+/// Runs the script with `guards` and returns its output or error.
 pub(crate) fn outcome(guards: Guards, text: &str) -> Result<String, String> {
     let mut told = Told {
         guards,

@@ -1,4 +1,4 @@
-//! When the interfaces of this host change, or their addresses: the kernel tells it to whoever has joined these groups.
+//! Netlink notifications about changes to this host's interfaces and addresses.
 
 use crate::host::netlink;
 use nix::errno::Errno;
@@ -11,23 +11,23 @@ use std::time::Duration;
 /// `RTMGRP_LINK`, `RTMGRP_IPV4_IFADDR` and `RTMGRP_IPV6_IFADDR`.
 const GROUPS: u32 = 0x1 | 0x10 | 0x100;
 
-/// One change comes as several messages. They are over after this.
+/// How long to wait for the remaining messages of a change, which arrives as several.
 const TOGETHER: Duration = Duration::from_millis(20);
 
-/// Listens for them.
+/// A subscription to interface and address changes.
 #[derive(Debug)]
 pub(crate) struct Changes(OwnedFd);
 
 impl Changes {
-    /// Hears of every change from now on.
+    /// Subscribes to all future changes.
     ///
     /// # Errors
-    /// When the host has no such socket.
+    /// Fails if the netlink socket cannot be opened.
     pub(crate) fn listen() -> io::Result<Self> {
         netlink::listen(SockProtocol::NetlinkRoute, GROUPS).map(Self)
     }
 
-    /// Waits for one, at most so long. True when there was one.
+    /// Waits up to `at_most` for a change, and returns whether there was one.
     pub(crate) fn wait(&self, at_most: Duration) -> bool {
         let mut waited_for = [PollFd::new(self.0.as_fd(), PollFlags::POLLIN)];
         let timeout = PollTimeout::try_from(at_most).unwrap_or(PollTimeout::MAX);
@@ -38,13 +38,14 @@ impl Changes {
         self.forget()
     }
 
-    /// Takes those that there are. True when there was one. What they say is read from the host itself.
+    /// Discards pending notifications, and returns whether there were any. Callers read the new
+    /// state from the host.
     pub(super) fn forget(&self) -> bool {
         let mut message = [0; 4096];
         let mut was_one = false;
         loop {
             match recv(self.0.as_raw_fd(), &mut message, MsgFlags::empty()) {
-                // That some were lost says as much.
+                // Lost notifications also indicate a change.
                 Ok(_) | Err(Errno::ENOBUFS) => was_one = true,
                 Err(_) => return was_one,
             }
@@ -68,7 +69,7 @@ mod tests {
     #[test]
     #[expect(clippy::print_stderr, reason = "whoever runs the tests has to know")]
     fn a_change_is_heard_and_silence_is_none() {
-        // The namespace is this thread's alone.
+        // The new namespace affects only this thread.
         let test = std::thread::spawn(|| {
             if let Err(why) = unshare(CloneFlags::CLONE_NEWNET) {
                 eprintln!("SKIPPED: no network namespace of its own: {why}");

@@ -1,46 +1,50 @@
-//! What there is to say to the neighbours about an address, and what it means that one of them has it, too: a value without a
-//! clock.
+//! A pure state machine that schedules announcements of an address and handles address conflicts
+//! (RFC 5227, 2.1.1 and 2.4).
 //!
 //! ```text
-//!   taken ──2 s──► settled                                            RFC 5227, 2.1.1 and 2.4
-//!     │              └─ a neighbour has it: defended, and reported
-//!     └─ a neighbour has it: asked once more ─► it answers again: the address is its own, and given up here
+//!   taken ──2 s──► settled
+//!     │              └─ a neighbour claims the address: defend it, and report the conflict
+//!     └─ a neighbour claims the address: probe again ─► it replies again: give the address up
 //! ```
 //!
-//! Neighbours have little time to answer before an address is taken: clients wait for it. So who answers late is heard afterwards.
-//! A machine that was frozen, or stood still, may say a last word before it notices that the address is not its own any more. So
-//! it is asked again; and a word that is due is not said much later, when it could be this host that stood still.
+//! Clients are waiting for the address, so neighbours get little time to reply before it is taken,
+//! and late replies are handled afterwards. A machine that was frozen or stalled may send a stale
+//! claim before it notices that it has lost the address, so it is probed again. Likewise, an
+//! overdue announcement is dropped, because this host may be the one that stalled.
 
 use super::frames::Mac;
 use quorum_core::Instant;
 use std::time::Duration;
 
-/// When the neighbours are told after the first time.
+/// When the announcement is repeated, in seconds after the first one.
 const AGAIN_AFTER_S: [u64; 4] = [1, 2, 5, 30];
 
-/// From one time to the next while a machine answers that the cluster has lost.
+/// Interval between announcements while a machine that the cluster has lost still claims the
+/// address.
 const CONTESTED_AGAIN: Duration = Duration::from_secs(1);
 
-/// A host that stood still may have lost the address to another meanwhile: it calls nobody to itself when it wakes up.
+/// An announcement that is this late is dropped: a stalled host may have lost the address, and must
+/// not attract traffic when it resumes.
 const LATE: Duration = Duration::from_millis(500);
 
-/// Whoever had the address before has said so by then: `ANNOUNCE_WAIT`.
+/// Time within which a previous holder of the address has replied (`ANNOUNCE_WAIT`).
 const SETTLED_AFTER: Duration = Duration::from_secs(2);
 
-/// A last word is over by then.
+/// Delay before probing again, long enough for stale claims to stop.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
-/// Who has it answers within this time.
+/// Time within which a holder of the address replies to a probe.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
-/// A defence waits so long: a host that has lost the address is silent by then.
+/// Delay before defending the address. A host that has lost the address stops sending within this
+/// time.
 const DEFEND_AFTER: Duration = Duration::from_millis(200);
-/// From one defence to the next: `DEFEND_INTERVAL`.
+/// Minimum interval between two defences (`DEFEND_INTERVAL`).
 const DEFEND_AGAIN: Duration = Duration::from_secs(10);
 
-/// So long after its last word a neighbour is still reported.
+/// How long a conflict is still reported after the neighbour's last claim.
 const REPORTED: Duration = Duration::from_mins(5);
 
-/// What is to be sent now.
+/// The packet to send now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Say {
     /// "This address is here."
@@ -49,21 +53,21 @@ pub(super) enum Say {
     Who,
 }
 
-/// An address that this host has taken.
+/// The announcement and conflict state of an address that this host has taken.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Contest {
     begun: Instant,
-    /// So often it was announced since.
+    /// The number of repeated announcements so far.
     announced: usize,
     next: Option<Instant>,
-    /// A machine that the cluster has lost, and that answers for it as well.
+    /// A machine that the cluster has lost, but that still claims the address.
     lost: Option<Mac>,
     suspect: Option<Suspect>,
-    /// An answer had to be ignored, so the neighbours are asked again then.
+    /// When to probe again because a reply had to be ignored.
     asks_at: Option<Instant>,
     defends_at: Option<Instant>,
     defended_at: Option<Instant>,
-    /// Who had it last beside this host, and when.
+    /// The last other machine that claimed the address, and when.
     rival: Option<(Mac, Instant)>,
 }
 
@@ -71,12 +75,13 @@ pub(super) struct Contest {
 struct Suspect {
     mac: Mac,
     asked: bool,
-    /// When it is asked again, and then when that is over.
+    /// When to probe the suspect again or, once probed, when the probe times out.
     due: Instant,
 }
 
 impl Contest {
-    /// It was taken and announced now, although a machine that the cluster has lost may answer for it.
+    /// Creates the state for an address that was just taken and announced. `lost` is a machine that
+    /// the cluster has lost and that still claims the address.
     pub(super) fn new(begun: Instant, lost: Option<Mac>) -> Self {
         let mut contest = Self {
             begun,
@@ -101,7 +106,8 @@ impl Contest {
         Some(self.begun + Duration::from_secs(*after))
     }
 
-    /// A neighbour says that it has the address. Was that so before this host took it?
+    /// Handles a neighbour's claim. Returns whether the neighbour had the address before this host
+    /// took it.
     pub(super) fn hear(&mut self, at: Instant, mac: Mac) -> bool {
         if self.lost.is_some() {
             return false;
@@ -127,41 +133,42 @@ impl Contest {
         false
     }
 
-    /// A neighbour's claim had to be ignored. It repeats that only when it is asked.
+    /// Schedules a probe after a claim had to be ignored, because the neighbour repeats its claim
+    /// only when asked.
     pub(super) fn has_ignored(&mut self, at: Instant) {
         self.asks_at.get_or_insert(at + ASK_AGAIN_AFTER);
     }
 
-    /// It is a machine that the cluster has lost.
+    /// Records that the claimant is a machine that the cluster has lost.
     pub(super) fn is_lost(&mut self, at: Instant, mac: Mac) {
         (self.suspect, self.next, self.lost) = (None, Some(at), Some(mac));
     }
 
-    /// The machine that the cluster has lost, if it answers for the address.
+    /// Returns the machine that the cluster has lost, if it still claims the address.
     pub(super) const fn lost(&self) -> Option<Mac> {
         self.lost
     }
 
-    /// Who has it as well.
+    /// Returns the neighbour that recently claimed the address too.
     pub(super) fn rival(&self, at: Instant) -> Option<Mac> {
         let rival = self.rival.filter(|(_, last)| at < *last + REPORTED);
         rival.map(|(mac, _)| mac)
     }
 
-    /// When there is something to do.
+    /// Returns when the next action is due.
     pub(super) fn due(&self) -> Option<Instant> {
         let suspect = self.suspect.map(|suspect| suspect.due);
         let dues = [self.next, suspect, self.asks_at, self.defends_at];
         dues.into_iter().flatten().min()
     }
 
-    /// What is to be said now, if anything is: to be called until there is nothing.
+    /// Returns the next packet that is due. Call repeatedly until it returns `None`.
     pub(super) fn act(&mut self, at: Instant) -> Option<Say> {
         loop {
             let due = self.due().filter(|due| at >= *due)?;
             let is_late = at.saturating_since(due) >= LATE;
             let say = self.act_on(at, due);
-            // A question leads no client here, however late it is.
+            // A probe attracts no clients, so it is safe however late it is.
             if let Some(say) = say.filter(|say| !is_late || *say == Say::Who) {
                 return Some(say);
             }
@@ -184,7 +191,7 @@ impl Contest {
         }
         let suspect = self.suspect.take()?;
         if suspect.asked {
-            // It has it no more.
+            // The suspect did not reply, so it no longer has the address.
             return None;
         }
         self.suspect = Some(Suspect {
@@ -271,7 +278,7 @@ mod tests {
         assert_eq!(said(&mut contest, 16_000), []);
         assert_eq!(contest.rival(at(16_000)), Some(ONE));
         assert!(!contest.hear(at(17_000), ONE));
-        // This host stood still meanwhile.
+        // This host stalled in the meantime.
         assert_eq!(said(&mut contest, 18_000), []);
         assert_eq!(contest.rival(at(600_000)), None);
     }
@@ -288,7 +295,7 @@ mod tests {
         assert_eq!(said(&mut contest, 1260), [Say::Here]);
         assert_eq!(contest.due(), Some(at(2260)));
 
-        // It has answered in time.
+        // The lost machine replied before the address was taken.
         let mut contest = Contest::new(at(0), Some(ONE));
         assert!(!contest.hear(at(50), ONE));
         assert_eq!(contest.lost(), Some(ONE));

@@ -1,4 +1,5 @@
-//! An address that somebody else has added to this host, such as an OCF agent: hidden while its group stands still.
+//! An address that another program, such as an OCF agent, added to this host. It is removed while
+//! its group is frozen.
 
 use super::guardian::Guardian;
 use super::host::Interface;
@@ -10,10 +11,11 @@ use std::fs;
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 
-/// Taken while the kernel is told to keep addresses: several can be hidden at the same moment, and each puts back what was before.
+/// Serializes changes to `promote_secondaries`: several addresses can be hidden concurrently, and
+/// each restores the previous setting.
 static KEEPING: Mutex<()> = Mutex::new(());
 
-/// It, and where it was when it was hidden.
+/// An externally added address and, while it is hidden, its interface and network.
 pub(in crate::kinds) struct Foreign {
     address: IpAddr,
     hidden: Option<(String, Network)>,
@@ -29,7 +31,8 @@ impl Foreign {
         }
     }
 
-    /// Is it not on this host yet? An address that is kept on the loopback is there for another purpose.
+    /// Checks that the address is not on this host yet. The loopback interface is ignored, because
+    /// an address there serves another purpose.
     pub(in crate::kinds) fn is_free(&self) -> Outcome {
         let interfaces = Interface::all()?;
         let mut outside = interfaces.iter().filter(|known| !known.is_loopback());
@@ -42,7 +45,7 @@ impl Foreign {
         }
     }
 
-    /// Takes it away, however it is there.
+    /// Removes the address from every interface, whatever its prefix length.
     pub(in crate::kinds) fn hide(&mut self) -> Outcome {
         self.guardian = None;
         for interface in &Interface::all()? {
@@ -57,7 +60,7 @@ impl Foreign {
         Ok(())
     }
 
-    /// Puts it back where it was.
+    /// Restores the address on its previous interface.
     pub(in crate::kinds) fn show(&mut self) -> Outcome {
         let Some((name, network)) = &self.hidden else {
             return Ok(());
@@ -89,8 +92,9 @@ impl Foreign {
     }
 }
 
-/// Removes an address. It may be the first of its IPv4 network there, and the kernel removes the later ones with it unless it is
-/// told to keep them. To put them back afterwards could bring back one that is being taken away at this moment.
+/// Runs `remove` with `promote_secondaries` enabled. Otherwise, removing the primary address of an
+/// IPv4 network also removes the secondary ones. Adding those back afterwards could restore one
+/// that is being removed concurrently.
 fn keeping_others<T>(interface: &Interface, remove: impl FnOnce() -> T) -> T {
     let _alone = KEEPING.lock().unwrap_or_else(PoisonError::into_inner);
     let setting = format!(
@@ -98,7 +102,7 @@ fn keeping_others<T>(interface: &Interface, remove: impl FnOnce() -> T) -> T {
         interface.name
     );
     let before = fs::read_to_string(&setting).unwrap_or_default();
-    // Without that it goes all the same, which matters more.
+    // Ignore a failure, because removing the address matters more.
     let _kept = fs::write(&setting, "1");
     let removed = remove();
     let _as_before = fs::write(&setting, before);

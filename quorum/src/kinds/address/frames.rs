@@ -1,10 +1,10 @@
-//! What is sent to the neighbours, and what they answer: ARP for IPv4, neighbour discovery for IPv6.
+//! Builds and parses frames: ARP for IPv4, neighbour discovery for IPv6.
 
 use nix::libc;
 use socket2::SockFilter;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// The address of an interface on its wire.
+/// An interface's link-layer address.
 pub(super) type Mac = [u8; 6];
 
 pub(super) const ARP: u16 = 0x0806;
@@ -21,11 +21,12 @@ const SOLICITATION: u8 = 135;
 const ADVERTISEMENT: u8 = 136;
 pub(super) const TARGET_MAC: u8 = 2;
 
-/// "This is the one to believe", and "it is a router".
+/// The Override and Router flags of a neighbour advertisement.
 const OVERRIDE: u8 = 0x20;
 const ROUTER: u8 = 0x80;
 
-/// "Who has this address?", from somebody who has none yet: so nobody notes anything about the asker.
+/// Builds a probe for `address`. The source address is unspecified, so neighbours cache nothing
+/// about the sender.
 pub(super) fn question(own: Mac, address: IpAddr) -> Vec<u8> {
     match address {
         IpAddr::V4(address) => {
@@ -50,7 +51,8 @@ pub(super) fn question(own: Mac, address: IpAddr) -> Vec<u8> {
     }
 }
 
-/// "This address is at that holder now", to everybody. For IPv4 in both forms, since some hosts and switches heed only one.
+/// Builds broadcasts that map `address` to `holder`. IPv4 uses both an ARP request and a reply,
+/// because some hosts and switches accept only one.
 pub(super) fn announcements(
     own: Mac,
     holder: Mac,
@@ -75,16 +77,16 @@ pub(super) fn announcements(
     }
 }
 
-/// What a frame says about an address.
+/// A neighbour's claim to an address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Claim {
-    /// Whose word it is.
+    /// The claimant.
     pub(super) mac: Mac,
-    /// It has the address; else it is about to take it, if nobody has.
+    /// Whether the claimant has the address. Otherwise it is probing in order to take it.
     pub(super) has_it: bool,
 }
 
-/// Whoever says in this frame that it has the address, or is about to take it.
+/// Parses another machine's claim to `address` from a frame.
 pub(super) fn claim(frame: &[u8], own: Mac, address: IpAddr) -> Option<Claim> {
     let (header, packet) = frame.split_first_chunk::<14>()?;
     let kind = u16::from_be_bytes([header[12], header[13]]);
@@ -100,9 +102,10 @@ pub(super) fn claim(frame: &[u8], own: Mac, address: IpAddr) -> Option<Claim> {
     (claim.mac != own).then_some(claim)
 }
 
-/// Lets through only frames that can be about this address: else each packet of the wire would wake whoever listens.
+/// Returns a filter that passes only frames that may concern `address`, so that other traffic does
+/// not wake the listener.
 pub(super) fn filter(address: IpAddr) -> Vec<SockFilter> {
-    // Where they stand in a frame.
+    // Byte offsets in a frame.
     const ARP_SENDER: u32 = 14 + 14;
     const NEXT_HEADER: u32 = 14 + 6;
     const KIND: u32 = 14 + 40;
@@ -125,7 +128,7 @@ pub(super) fn filter(address: IpAddr) -> Vec<SockFilter> {
     program(&looks)
 }
 
-/// Lets nothing through.
+/// Returns a filter that drops every frame.
 pub(super) fn silence() -> Vec<SockFilter> {
     let code = u16::try_from(libc::BPF_RET | libc::BPF_K).unwrap_or(u16::MAX);
     vec![SockFilter::new(code, 0, 0, 0)]
@@ -135,7 +138,7 @@ fn low_bits(bits: u128) -> u32 {
     u32::try_from(bits & u128::from(u32::MAX)).unwrap_or_default()
 }
 
-/// One place in a frame, and what may stand there.
+/// A field of a frame and its accepted values.
 struct Look {
     size: u32,
     at: u32,
@@ -157,7 +160,7 @@ impl Look {
     }
 }
 
-/// A program for the kernel: all of it has to be as wanted.
+/// Compiles a BPF program that accepts a frame only if all conditions hold.
 fn program(looks: &[Look]) -> Vec<SockFilter> {
     const ALL: u32 = u32::MAX;
     let instruction = |code: u32, equal: usize, other: usize, value| {
@@ -173,7 +176,7 @@ fn program(looks: &[Look]) -> Vec<SockFilter> {
         let refused = backwards.len() - 1;
         let jump = libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K;
         for (behind, wanted) in look.wanted.iter().rev().enumerate() {
-            // The last one of them decides; the others leave it to the next.
+            // A mismatch on the last value rejects the frame; earlier ones fall through.
             let other = if behind == 0 { refused } else { 0 };
             backwards.push(instruction(jump, behind, other, *wanted));
         }
@@ -188,7 +191,7 @@ fn ethernet(to: Mac, from: Mac, kind: u16) -> Vec<u8> {
     [&to[..], &from, &kind.to_be_bytes()].concat()
 }
 
-/// A packet of ARP without the frame around it.
+/// Builds an ARP packet without the Ethernet header.
 fn arp(
     sender_mac: Mac,
     operation: u16,
@@ -221,7 +224,7 @@ fn arp_claim(packet: &[u8], address: Ipv4Addr) -> Option<Claim> {
     (has_it || wants_it).then_some(Claim { mac, has_it })
 }
 
-/// "This address is here now", without the option that says where.
+/// Builds a neighbour advertisement without the link-layer address option.
 pub(super) fn advertisement(address: Ipv6Addr, is_router: bool) -> Vec<u8> {
     let flags = if is_router {
         OVERRIDE | ROUTER
@@ -231,7 +234,7 @@ pub(super) fn advertisement(address: Ipv6Addr, is_router: bool) -> Vec<u8> {
     neighbour(ADVERTISEMENT, flags, address)
 }
 
-/// A message of neighbour discovery without its checksum, about this address.
+/// Builds a neighbour discovery message for `target`, without its checksum.
 fn neighbour(kind: u8, flags: u8, target: Ipv6Addr) -> Vec<u8> {
     let mut message = vec![kind, 0, 0, 0, flags, 0, 0, 0];
     message.extend(target.octets());
@@ -245,14 +248,15 @@ fn ipv6(own: Mac, from: Ipv6Addr, to: Ipv6Addr, message: Vec<u8>) -> Vec<u8> {
     frame
 }
 
-/// The message with its checksum, in a packet that any wire carries.
+/// Sets the message's checksum and wraps it in an IPv6 packet, for any link type.
 pub(super) fn packet(from: Ipv6Addr, to: Ipv6Addr, mut message: Vec<u8>) -> Vec<u8> {
     let length = u16::try_from(message.len())
         .unwrap_or(u16::MAX)
         .to_be_bytes();
     let sum = checksum(from, to, &message).to_be_bytes();
     message[2..4].copy_from_slice(&sum);
-    // Version 6. Neighbours heed only what no router has passed on, which 255 hops prove.
+    // Version 6. Neighbours require a hop limit of 255, which proves that no router forwarded the
+    // packet.
     let mut packet = vec![0x60, 0, 0, 0, length[0], length[1], ICMPV6, 255];
     packet.extend(from.octets());
     packet.extend(to.octets());
@@ -260,7 +264,7 @@ pub(super) fn packet(from: Ipv6Addr, to: Ipv6Addr, mut message: Vec<u8>) -> Vec<
     packet
 }
 
-/// The sum of the message and of what the packet's header says about it.
+/// Computes the checksum over the message and the IPv6 pseudo-header.
 fn checksum(from: Ipv6Addr, to: Ipv6Addr, message: &[u8]) -> u16 {
     let length = u32::try_from(message.len())
         .unwrap_or(u32::MAX)
@@ -290,14 +294,15 @@ fn neighbour_claim(packet: &[u8], sender: Mac, address: Ipv6Addr) -> Option<Clai
     }
     let (mac, has_it) = match fixed[0] {
         ADVERTISEMENT => (named_mac(options).unwrap_or(sender), true),
-        // From somebody without an address: it is about to take this one.
+        // An unspecified source means that the sender is about to take this address.
         SOLICITATION if header[8..24] == [0; 16] => (sender, false),
         _ => return None,
     };
     Some(Claim { mac, has_it })
 }
 
-/// Whose address it is by the options of an advertisement: each has a kind, and a length in units of eight bytes.
+/// Finds the target MAC in an advertisement's options. Each option has a type, and a length in
+/// units of eight bytes.
 fn named_mac(mut options: &[u8]) -> Option<Mac> {
     loop {
         let [kind, length, rest @ ..] = options else {
@@ -336,7 +341,7 @@ mod tests {
             "ffffffffffff0200000000010806\
              0001080006040001020000000001000000000000000000000a000032"
         );
-        // Its checksum was computed by another program.
+        // The checksum was computed by another program.
         assert_eq!(
             hex(&question(OWN, address("fd00::1:2:50"))),
             "3333ff02005002000000000186dd6000000000183aff0000000000000000\

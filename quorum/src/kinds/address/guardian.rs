@@ -1,8 +1,9 @@
-//! Keeps an address on this host, on a thread of its own: announces it, puts it back at once when somebody takes it away, and notices
-//! when a neighbour has it, too.
+//! A thread that keeps an address on this host: it announces the address, restores it at once if it
+//! is removed, and detects conflicts with neighbours.
 //!
-//! Tools that set up interfaces remove every address that they have not made, such as `networkctl reconfigure` and `netplan apply`.
-//! Its monitor takes it away as well, when its group has to stand still, and notes that before.
+//! Network configuration tools, such as `networkctl reconfigure` and `netplan apply`, remove every
+//! address that they did not add. The monitor also removes the address when the group must freeze,
+//! but first records that in the note.
 
 use super::contest::{Contest, Say};
 use super::frames::Mac;
@@ -21,35 +22,35 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-/// Whoever takes it away so often in this time means it.
+/// This many removals within `REMOVED_WITHIN` are considered deliberate.
 const REMOVED_MAX: usize = 20;
 const REMOVED_WITHIN: Duration = Duration::from_secs(10);
 
-/// What is noted of an address that a neighbour had, who answered late.
+/// The note's detail when a neighbour held the address but replied late.
 pub(super) const LATE: &str = "late";
 
-/// What there is to guard.
+/// The address to guard, and what is needed to restore it.
 pub(super) struct Post {
     pub(super) address: IpAddr,
     /// The interface's name.
     pub(super) on: String,
-    /// The network to which the host finds only with this address.
+    /// The network whose route must be added together with the address.
     pub(super) network: Option<Network>,
-    /// Whether it has to be here at this moment.
+    /// Records whether the address should currently be on this host.
     pub(super) note: Note,
     /// The machines that the cluster has lost.
     pub(super) silent: Vec<IpAddr>,
 }
 
-/// Guards it until it is dropped. From then on nothing is sent or changed.
+/// Guards an address until dropped. Nothing is sent or changed after the drop.
 pub(super) struct Guardian {
     shared: Arc<Shared>,
-    /// Its end wakes the thread.
+    /// Closing this pipe wakes the thread.
     _life: PipeWriter,
 }
 
 struct Shared {
-    /// None for one that only announces.
+    /// `None` if the guardian only announces.
     post: Option<Post>,
     state: Mutex<State>,
 }
@@ -57,20 +58,20 @@ struct Shared {
 struct State {
     is_over: bool,
     contest: Contest,
-    /// When it was put back.
+    /// When the address was recently restored.
     removed_at: Vec<Instant>,
-    /// Why this host does not have it any more.
+    /// Why this host gave up the address.
     lost: Option<String>,
 }
 
 impl Guardian {
-    /// Announces an address again for a while, which has just been announced on this wire. A machine that the cluster has `lost` may
-    /// answer for it.
+    /// Repeats, for a while, the announcement that was just sent on `wire`. `lost` is a machine
+    /// that the cluster has lost and that still claims the address.
     pub(super) fn announce(wire: Option<Wire>, lost: Option<Mac>) -> io::Result<Self> {
         Self::start(None, wire, lost, None)
     }
 
-    /// Keeps it here. It rings when that is over.
+    /// Keeps the address on this host, and calls `ring` if it has to be given up.
     pub(super) fn keep(
         post: Post,
         wire: Option<Wire>,
@@ -114,7 +115,7 @@ impl Guardian {
         })
     }
 
-    /// Is it here? If not, it is put back.
+    /// Checks that the address is present, and restores it if not.
     pub(super) fn look(&self) -> Outcome {
         let mut state = self.shared.lock();
         if let Some(why) = &state.lost {
@@ -124,7 +125,7 @@ impl Guardian {
         post.map_or(Ok(()), |post| post.put_back(&mut state).map(drop))
     }
 
-    /// What people should know about it.
+    /// Returns a warning for the operator about an address conflict, if any.
     pub(super) fn remark(&self) -> Option<String> {
         let address = self.shared.post.as_ref()?.address;
         let contest = &self.shared.lock().contest;
@@ -150,7 +151,7 @@ impl Shared {
     }
 }
 
-/// The thread's own.
+/// The state of the guardian's thread.
 struct Watch {
     shared: Arc<Shared>,
     wire: Option<Wire>,
@@ -173,14 +174,14 @@ impl Watch {
             }
             let has_changed = self.changes.as_ref().is_some_and(Changes::forget);
             if let Some(post) = shared.post.as_ref().filter(|_| has_changed) {
-                // One that cannot come back is missed by the next look.
+                // If the address cannot be restored, the next check reports that.
                 let is_back = post.put_back(&mut state) == Ok(true);
                 self.follow(post, is_back);
             }
             let had_rival = state.contest.rival(now()).is_some();
             let holder = self.hear(&mut state, has_changed);
             if !had_rival && state.contest.rival(now()).is_some() {
-                // It is reported.
+                // Report the new conflict.
                 self.ring();
             }
             while let Some(say) = state.contest.act(now()) {
@@ -188,7 +189,7 @@ impl Watch {
                     Say::Here => wire.announce(),
                     Say::Who => wire.question(),
                 });
-                // The next time may do better.
+                // Ignore send errors; the next attempt may succeed.
                 let _lost = said;
             }
             drop(state);
@@ -198,17 +199,17 @@ impl Watch {
         }
     }
 
-    /// Waits until then, or until something happens. Is it still needed?
+    /// Waits until `due` or an event. Returns whether the thread is still needed.
     fn wait(&self, due: Option<Instant>) -> bool {
         let timeout = due.map_or(PollTimeout::NONE, |due| {
-            // Rounded up: a wait of nothing would turn in circles.
+            // Round up, because a zero timeout would spin.
             let left = due.saturating_since(now()) + Duration::from_millis(1);
             PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX)
         });
         let sources = [
             Some(self.end.as_fd()),
             self.changes.as_ref().map(AsFd::as_fd),
-            // Whoever only announces need not know what others say.
+            // A guardian that only announces need not receive.
             self.wire
                 .as_ref()
                 .filter(|_| self.changes.is_some())
@@ -219,11 +220,11 @@ impl Watch {
             .map(|source| PollFd::new(source, PollFlags::POLLIN))
             .collect();
         let _interrupted = poll(&mut polled, timeout);
-        // The other end is closed when nobody needs it.
+        // The write end is closed when the guardian is dropped.
         polled.first().is_some_and(|end| end.any() != Some(true))
     }
 
-    /// It may be on another interface of the same name by now.
+    /// Reopens the socket if the interface was recreated under the same name.
     fn follow(&mut self, post: &Post, is_back: bool) {
         let interfaces = Interface::all().unwrap_or_default();
         let Some(interface) = interfaces.iter().find(|known| known.name == post.on) else {
@@ -234,13 +235,14 @@ impl Watch {
             let _heard_or_not = self.wire.as_ref().map(Wire::listen);
         }
         if is_back && let Some(wire) = &self.wire {
-            // Who has asked meanwhile has heard nothing.
+            // Neighbours that asked while the address was missing got no reply.
             let _lost = wire.announce();
         }
     }
 
-    /// Takes what the neighbours say. Who had the address before this host? What they said before a change here may be about a time
-    /// when it was away, so they are asked again.
+    /// Processes pending claims, and returns the neighbour that held the address before this host.
+    /// Claims from before a local change may date from when the address was missing, so they only
+    /// trigger a new probe.
     fn hear(&self, state: &mut State, has_changed: bool) -> Option<Mac> {
         let wire = self.wire.as_ref().filter(|_| self.changes.is_some())?;
         if has_changed {
@@ -250,7 +252,7 @@ impl Watch {
         }
         let mut own = None;
         while let Some(mac) = wire.next_holder() {
-            // Another interface of this host may answer for it as well.
+            // Another interface of this host may also reply for the address.
             let own = own.get_or_insert_with(|| {
                 let interfaces = Interface::all().unwrap_or_default();
                 let macs = interfaces.iter().filter_map(Interface::mac);
@@ -263,7 +265,8 @@ impl Watch {
         None
     }
 
-    /// A neighbour has it, and had it before. If that is a machine that the cluster has lost it is outdone, else it keeps it.
+    /// Handles a neighbour that held the address first. A machine that the cluster has lost is
+    /// overridden by announcements; any other keeps the address.
     fn has_holder(&self, mac: Mac) {
         let Some(post) = &self.shared.post else {
             return;
@@ -280,10 +283,10 @@ impl Watch {
             return state.contest.is_lost(now(), mac);
         }
         state.lost = Some(in_use(post.address, mac, &post.on).0);
-        // Whoever cleans up has nothing to do.
+        // Record that there is nothing to clean up.
         let _noted = post.note.put(Stage::Looks, LATE);
         let _gone = post.remove();
-        // The neighbours have been told that it is here.
+        // Correct our earlier announcements.
         let _lost = self.wire.as_ref().map(|wire| wire.announce_for(mac));
         drop(state);
         self.ring();
@@ -297,7 +300,8 @@ impl Watch {
 }
 
 impl Post {
-    /// Puts it back if it is away, and should not be. True when it was.
+    /// Restores the address if it is missing but should be present. Returns whether it was
+    /// restored.
     fn put_back(&self, state: &mut State) -> Result<bool, Trouble> {
         let (address, on) = (self.address, &self.on);
         let interfaces = Interface::all()?;
@@ -317,7 +321,7 @@ impl Post {
         let added = add(interface, address, self.network);
         added.map_err(|error| super::trouble(interface, "be put back on", address, &error))?;
         if !may_be_here() {
-            // Its group stands still from this moment on.
+            // The group has just been frozen.
             self.remove()?;
             return Err(Trouble(format!(
                 "{address} is away while its group stands still"
@@ -331,7 +335,7 @@ impl Post {
     }
 }
 
-/// Adds an address alone, and if need be the route to its network.
+/// Adds the address as /32 or /128, and a route to `network` if given.
 pub(super) fn add(
     interface: &Interface,
     address: IpAddr,
@@ -343,7 +347,7 @@ pub(super) fn add(
     })
 }
 
-/// Why an address cannot be here.
+/// Returns the error for an address that a neighbour uses.
 pub(super) fn in_use(address: IpAddr, mac: Mac, on: &str) -> Trouble {
     Trouble(format!(
         "{address} is in use: {} answers for it on {on}. Take it away there, or choose another",
@@ -351,12 +355,12 @@ pub(super) fn in_use(address: IpAddr, mac: Mac, on: &str) -> Trouble {
     ))
 }
 
-/// As `02:00:00:00:00:01`.
+/// Formats a MAC as `02:00:00:00:00:01`.
 fn words(mac: Mac) -> String {
     mac.map(|byte| format!("{byte:02x}")).join(":")
 }
 
-/// What people should know when a lost machine has answered.
+/// Returns the warning that a lost machine still claimed the address.
 pub(super) fn taken_from(address: IpAddr, mac: Mac) -> String {
     format!(
         "taken from {}, a machine that the cluster has lost and whose kernel still answered for {address}: switch it off",

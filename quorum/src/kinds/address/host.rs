@@ -9,22 +9,22 @@ use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::{LinkAddr, SockaddrStorage};
 use std::net::IpAddr;
 
-/// The numbers of Ethernet and InfiniBand among the kinds of wires.
+/// The ARP hardware types of Ethernet and InfiniBand.
 const ETHERNET: u16 = 1;
 const INFINIBAND: u16 = 32;
 
-/// An interface at one moment.
+/// A snapshot of a network interface.
 #[derive(Clone, Debug)]
 pub(super) struct Interface {
     pub(super) name: String,
     flags: InterfaceFlags,
     link: LinkAddr,
-    /// The addresses on it, each with its network.
+    /// The interface's addresses, each with its prefix length.
     pub(super) addresses: Vec<Network>,
 }
 
 impl Interface {
-    /// All of this host.
+    /// Lists this host's interfaces.
     pub(super) fn all() -> Result<Vec<Self>, Trouble> {
         let cannot = |errno| Trouble(format!("this host's interfaces cannot be listed: {errno}"));
         let entries: Vec<_> = getifaddrs().map_err(cannot)?.collect();
@@ -38,7 +38,7 @@ impl Interface {
         });
         let mut interfaces: Vec<Self> = links.collect();
         for entry in &entries {
-            // An IPv4 address can have a label behind the name: eth0:1.
+            // An IPv4 address can have a label after the name: eth0:1.
             let name = entry.interface_name.split(':').next();
             let found = interfaces
                 .iter_mut()
@@ -55,23 +55,23 @@ impl Interface {
         Ok(interfaces)
     }
 
-    /// Its number, for the kernel.
+    /// Returns the kernel's interface index.
     pub(super) fn index(&self) -> usize {
         self.link.ifindex()
     }
 
-    /// Where frames leave by it.
+    /// Returns the link address to which a packet socket binds.
     pub(super) fn link(&self) -> &LinkAddr {
         &self.link
     }
 
-    /// Its address on the wire, if neighbours can be asked there.
+    /// Returns the MAC, if this is an Ethernet interface on which neighbours can be probed.
     pub(super) fn mac(&self) -> Option<Mac> {
         let address = self.link.addr();
         address.filter(|_| self.has_neighbours(ETHERNET))
     }
 
-    /// The same, where that is InfiniBand.
+    /// Returns the link-layer addresses, if this is an InfiniBand interface with neighbours.
     pub(super) fn infiniband(&self) -> Option<Ports> {
         let has_neighbours = self.has_neighbours(INFINIBAND);
         has_neighbours.then(|| Ports::of(&self.name)).flatten()
@@ -86,7 +86,7 @@ impl Interface {
         self.flags.contains(InterfaceFlags::IFF_LOOPBACK)
     }
 
-    /// Why no client is reached by it.
+    /// Returns why the interface cannot reach clients, if it cannot.
     pub(super) fn fault(&self) -> Option<Trouble> {
         let name = &self.name;
         if !self.flags.contains(InterfaceFlags::IFF_UP) {
@@ -100,35 +100,35 @@ impl Interface {
         None
     }
 
-    /// How this address is on it.
+    /// Returns `address` with its prefix length, if it is on this interface.
     pub(super) fn find(&self, address: IpAddr) -> Option<Network> {
         let mut addresses = self.addresses.iter();
         addresses.find(|known| known.address == address).copied()
     }
 
-    /// The smallest network on it that has this address, by the host's own configuration.
+    /// Returns the smallest network configured on this interface that contains `address`.
     pub(super) fn network_of(&self, address: IpAddr) -> Option<Network> {
         let networks = self.networks().filter(|known| known.has(address));
         networks.max_by_key(|known| known.prefix)
     }
 
-    /// What is more than a single address.
+    /// Returns the networks that are larger than a single address.
     pub(super) fn networks(&self) -> impl Iterator<Item = Network> {
         let addresses = self.addresses.iter().copied();
         addresses.filter(|known| !known.is_single())
     }
 }
 
-/// The networks that this host finds without a router by its own routes, each with its interface's number. On many hosts the own
-/// address stands alone, as /32 or /128, and its network is known only from them.
+/// Returns the on-link networks in the host's own routes, each with its interface index. Many hosts
+/// have a /32 or /128 address, so only the routes reveal their network.
 pub(super) fn networks_by_routes() -> Vec<(usize, Network)> {
     let routes = netlink::on_link().unwrap_or_default();
-    // Every interface has these.
+    // Every interface has link-local and multicast routes.
     let is_everywhere = |network: Network| match network.address {
         IpAddr::V4(_) => false,
         IpAddr::V6(first) => first.is_unicast_link_local() || first.is_multicast(),
     };
-    // What leads to the clients of a group's address goes with that.
+    // A route that was added for a group's address disappears with that address.
     let own = routes
         .into_iter()
         .filter(|route| !route.speaks_from.is_some_and(is_brought));
@@ -138,7 +138,7 @@ pub(super) fn networks_by_routes() -> Vec<(usize, Network)> {
         .collect()
 }
 
-/// Has a group brought this address here?
+/// Returns whether a group added this address to the host.
 pub(super) fn is_brought(address: IpAddr) -> bool {
     note::who_brought(FOLDER, &address.to_string()).is_some()
 }

@@ -1,15 +1,16 @@
-//! The same announcements on InfiniBand, where an address on the wire has 20 bytes (RFC 4391).
+//! Address announcements on InfiniBand, where a link-layer address has 20 bytes (RFC 4391).
 //!
-//! Neighbours are not asked there: the kernel finds an IPv6 address that is in use, and nobody an IPv4 address.
+//! Neighbours are not probed there. The kernel detects a duplicate IPv6 address, and a duplicate
+//! IPv4 address goes undetected.
 
 use super::frames::{ALL_NODES, ARP, IPV6, REPLY, REQUEST, TARGET_MAC, advertisement, packet};
 use std::fs::read_to_string;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// The address of an interface on its wire, or of a group of them.
+/// The link-layer address of an interface or a multicast group.
 type Port = [u8; 20];
 
-/// Who announces, and to whom.
+/// An interface's own address and its broadcast address.
 #[derive(Clone, Copy)]
 pub(super) struct Ports {
     own: Port,
@@ -17,7 +18,7 @@ pub(super) struct Ports {
 }
 
 impl Ports {
-    /// Of the interface with this name, as the kernel says it.
+    /// Reads the addresses of `interface` from sysfs.
     pub(super) fn of(interface: &str) -> Option<Self> {
         let read = |what: &str| {
             let text = read_to_string(format!("/sys/class/net/{interface}/{what}")).ok()?;
@@ -29,7 +30,7 @@ impl Ports {
         })
     }
 
-    /// "This address is here now", to everybody.
+    /// Builds the broadcasts that announce `address`.
     pub(super) fn announcements(self, address: IpAddr, is_router: bool) -> Vec<Vec<u8>> {
         match address {
             IpAddr::V4(address) => vec![
@@ -38,7 +39,7 @@ impl Ports {
             ],
             IpAddr::V6(address) => {
                 let mut message = advertisement(address, is_router);
-                // An option of three times eight bytes, two of which are reserved.
+                // An option of 3 * 8 bytes, with two reserved bytes.
                 message.extend([TARGET_MAC, 3, 0, 0]);
                 message.extend(self.own);
                 let mut frame = header(self.group(ALL_NODES), IPV6);
@@ -60,7 +61,8 @@ impl Ports {
         frame
     }
 
-    /// Whoever listens to this group: its scope and its partition are those of the broadcast group.
+    /// Maps an IPv6 multicast group to its link-layer address, with the scope and partition of the
+    /// broadcast group.
     fn group(self, to: Ipv6Addr) -> Port {
         let mut group = self.everybody;
         group[6..8].copy_from_slice(&[0x60, 0x1b]);
@@ -69,12 +71,12 @@ impl Ports {
     }
 }
 
-/// What the kernel takes in front of a packet: the receiver, the protocol, and two reserved bytes.
+/// Builds the header that the kernel expects: destination, protocol and two reserved bytes.
 fn header(to: Port, protocol: u16) -> Vec<u8> {
     [&to[..], &protocol.to_be_bytes(), &[0, 0]].concat()
 }
 
-/// `80:00:02:08:fe:80:…`
+/// Parses an address such as `80:00:02:08:fe:80:…`.
 fn port(text: &str) -> Option<Port> {
     let bytes = text.split(':').map(|byte| u8::from_str_radix(byte, 16));
     let bytes: Vec<u8> = bytes.collect::<Result<_, _>>().ok()?;
@@ -116,7 +118,7 @@ mod tests {
         let [advertisement] = &of("fd00::50")[..] else {
             panic!("there is one form");
         };
-        // RFC 4391: the group of all nodes is in the partition of everybody.
+        // RFC 4391: the all-nodes group is in the partition of the broadcast group.
         let all_nodes = "00ffffffff12601bffff00000000000000000001";
         assert!(
             advertisement.starts_with(&format!("{all_nodes}86dd0000")),

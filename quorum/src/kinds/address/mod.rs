@@ -1,25 +1,27 @@
-//! An address that moves with its group: `address=10.0.0.50/24`, or one of IPv6.
+//! An IPv4 or IPv6 address that moves with its group: `address=10.0.0.50/24`.
 //!
 //! ```text
-//!   start, restore   who else has it? ──nobody──► add ──► announce, and again after 1, 2, 5 and 30 s
-//!                          ├──a machine that the cluster has lost──► the same, and again every second
-//!                          └──anybody else──► refused
+//!   start, restore   probe ──no reply──► add ──► announce, and again after 1, 2, 5 and 30 s
+//!                      ├──a machine that the cluster has lost──► the same, but every second
+//!                      └──any other machine──► refused
 //!   silence, stop    remove
 //! ```
 //!
-//! A machine may hang so that only its kernel answers. Its lease is over, and the log has given the address to this node.
+//! A machine may hang while its kernel still replies. Its lease has expired, and the log has
+//! assigned the address to this node.
 //!
-//! Neighbours who answer late are heard after that, and so is who takes the address later (`contest`). Whoever takes it off the
-//! interface finds it there again at once (`guardian`).
+//! Late replies, and neighbours that take the address later, are handled afterwards (`conflict`).
+//! If the address is removed from the interface, it is restored at once (`guardian`).
 //!
-//! It goes to the interface that has its network by the host's own configuration, its addresses and its routes, or to the one that
-//! `interface` names.
+//! The address is added to the interface that `interface` names, or else to the one whose own
+//! addresses or routes cover it.
 //!
-//! It is added as an address alone, /32 or /128, beside those of the host. The kernel counts addresses of one network together,
-//! and removes the later ones with the first (`promote_secondaries` is 0 on most hosts); one that is alone takes nobody with it.
+//! It is added as /32 or /128, next to the host's addresses. The kernel groups the addresses of one
+//! network and removes the secondary ones with the primary (`promote_secondaries` is 0 on most
+//! hosts), whereas removing a single address affects no other.
 //!
-//! The host's own address can stand alone as well. So a note says which ones a group has brought; what was here before is never
-//! touched.
+//! The host's own address can be /32 or /128 too, so a note records which addresses a group added.
+//! Existing addresses are never touched.
 
 mod changes;
 mod contest;
@@ -47,33 +49,33 @@ use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// Where the notes of addresses are.
+/// The directory for the notes about addresses.
 const FOLDER: &str = "addresses";
 
-/// Where a neighbour has answered late before, all have this long.
+/// The probe timeout if a neighbour replied late the last time.
 const LATE_ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
-/// A resource for the address in the parameter `address`.
+/// Creates a resource for the address in the parameter `address`.
 ///
 /// # Errors
-/// When it is none that a host can have, or a parameter is unknown.
+/// Fails if that is not a valid host address, or a parameter is unknown.
 pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     Ok(Box::new(Address::new(place)?))
 }
 
 struct Address {
     wanted: Network,
-    /// The interface that people have named.
+    /// The interface that the operator specified.
     interface: Option<String>,
     /// The machines that the cluster has lost.
     silent: Vec<IpAddr>,
-    /// What its starts have done here.
+    /// Records what starting the resource has changed on this host.
     note: Note,
-    /// Where it was seen last.
+    /// The interface on which the address was last seen.
     last_on: Option<String>,
     guardian: Option<Guardian>,
     ring: Option<Ring>,
-    /// By its last start this node has no interface for it, or has the address itself.
+    /// Whether the last start found no usable interface, or found the address already on this node.
     is_unfit: bool,
 }
 
@@ -113,7 +115,7 @@ impl Address {
         })
     }
 
-    /// The interface for it, which works.
+    /// Returns the interface for the address, or an error if it is down.
     fn choose<'a>(&self, interfaces: &'a [Interface]) -> Result<&'a Interface, Trouble> {
         let interface = self.find(interfaces)?;
         interface.fault().map_or(Ok(interface), Err)
@@ -135,7 +137,7 @@ impl Address {
         let outside = interfaces.iter().filter(|known| !known.is_loopback());
         let fitting = outside.clone();
         let fitting = fitting.filter_map(|known| Some((known, known.network_of(address)?)));
-        // Of two that have the network, the one that works.
+        // If two interfaces have the network, prefer one that is up.
         let better = |(known, network): &(&Interface, Network)| {
             let works = known.fault().is_none();
             (network.prefix, works)
@@ -166,7 +168,7 @@ impl Address {
         })
     }
 
-    /// Asks for it, adds it, and announces it. What is to be guarded afterwards.
+    /// Probes for the address, adds it and announces it. Returns the arguments for its guardian.
     fn take(
         &mut self,
         within: Duration,
@@ -186,7 +188,7 @@ impl Address {
                 self.is_unfit = true;
                 return Err(self.belongs_to(known));
             }
-            // It has moved, or people have named another interface.
+            // The network has moved, or the operator has specified another interface.
             if known.name != interface.name {
                 let of = |error| trouble(known, "be removed from", address, &error);
                 netlink::remove(known.index(), found).map_err(of)?;
@@ -215,7 +217,7 @@ impl Address {
         Ok((post, wire, lost))
     }
 
-    /// From now on it is kept here, or only announced.
+    /// Stores the guardian that keeps, or only announces, the address from now on.
     fn guard(&mut self, guardian: io::Result<Guardian>) -> Outcome {
         let address = self.wanted.address;
         let of = |error| Trouble(format!("{address} cannot be guarded: {error}"));
@@ -223,7 +225,7 @@ impl Address {
         Ok(())
     }
 
-    /// The network to which the host would not find: then a route to it comes with the address.
+    /// Returns the address's network if the host has no route to it, so that one must be added.
     fn network_behind(&self, interface: &Interface) -> Result<Option<Network>, Trouble> {
         let (network, address) = (self.wanted, self.wanted.address);
         if network.is_single() || interface.network_of(address).is_some() {
@@ -235,7 +237,7 @@ impl Address {
             return Ok(None);
         }
         if address.is_ipv6() {
-            // Of IPv4 a route can go with the address. Here it would stay behind.
+            // An IPv4 route is removed with its address, but an IPv6 route would stay behind.
             return Err(Trouble(format!(
                 "{} has no address in {network} yet: give this host one there, so that it finds the clients of {address}",
                 interface.name
@@ -244,7 +246,7 @@ impl Address {
         Ok(Some(network))
     }
 
-    /// Why it cannot be taken where it is already.
+    /// Returns the error for an address that is already on `interface`.
     fn belongs_to(&self, interface: &Interface) -> Trouble {
         let (address, name) = (self.wanted.address, &interface.name);
         if let Some(noted) = note::who_brought(FOLDER, &address.to_string()) {
@@ -260,9 +262,9 @@ impl Address {
         ))
     }
 
-    /// Takes it away, if a start has brought it.
+    /// Removes the address if a start added it.
     fn give_back(&mut self) -> Outcome {
-        // Nobody is told about it any more, then it goes.
+        // Stop the announcements before removing the address.
         self.guardian = None;
         if self.note.has_only_looked() {
             return Ok(());
@@ -278,8 +280,9 @@ fn trouble(interface: &Interface, what: &str, address: IpAddr, error: &io::Error
     ))
 }
 
-/// Asks the neighbours whether the address is free, adds it, and tells them. What `silent` machines answer does not count, but
-/// which of them does is known afterwards. What others say from the first question on can be heard from the wire.
+/// Probes whether the address is free, adds it and announces it. A reply from one of the `silent`
+/// (lost) machines is not a conflict, and its MAC is returned. The returned socket has been
+/// receiving claims since the first probe.
 fn bring(
     interface: &Interface,
     address: IpAddr,
@@ -301,14 +304,14 @@ fn bring(
     }
     let announce = || wire.as_ref().map_or(Ok(()), Wire::announce);
     if let Err(error) = add().and_then(|()| announce()) {
-        // Of an address that did not come back nobody knows that it is here in part.
+        // Roll back, because after a failed restore no caller knows of a partly added address.
         let _as_far_as_it_goes = remove(address, |_| true);
         return Err(cannot("be brought to", &error));
     }
     Ok((wire, holder))
 }
 
-/// Removes an address from each interface that has it in this way.
+/// Removes `address` from each interface on which it satisfies the predicate.
 fn remove(address: IpAddr, is_meant: impl Fn(Network) -> bool) -> Outcome {
     for interface in &Interface::all()? {
         let found = interface.find(address).filter(|found| is_meant(*found));
@@ -321,7 +324,7 @@ fn remove(address: IpAddr, is_meant: impl Fn(Network) -> bool) -> Outcome {
 }
 
 impl Kind for Address {
-    /// A node without an interface for it, or with one that has failed, does not fit.
+    /// Fails if the node has no working interface for the address.
     fn fits(&mut self) -> Outcome {
         self.choose(&Interface::all()?).map(drop)
     }
@@ -375,14 +378,14 @@ impl Kind for Address {
 
     fn silence(&mut self) -> Outcome {
         if !self.note.has_only_looked() {
-            // Whoever guards it leaves it away. It goes in any case.
+            // Keep the guardian from restoring the address. Remove it even if the note fails.
             let _noted = self.note.put(Stage::Hidden, "");
         }
         self.give_back()
     }
 
     fn restore(&mut self) -> Outcome {
-        // Its worker guards it, and goes on when this is done.
+        // Only announce: the worker guards the address, and resumes after this call.
         let (_post, wire, lost) = self.take(ANSWER_WITHIN, &mut |_| {})?;
         self.guard(Guardian::announce(wire, lost))
     }

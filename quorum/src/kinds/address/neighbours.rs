@@ -1,4 +1,4 @@
-//! The other hosts on an interface's wire: asked who has an address, and told where it is now.
+//! Sends probes and announcements for an address to the other hosts on a link.
 
 use super::frames::{ARP, Claim, IPV6, Mac, announcements, claim, filter, question, silence};
 use super::host::Interface;
@@ -13,33 +13,33 @@ use std::net::IpAddr;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::time::{Duration, Instant};
 
-/// Neighbours have this long to say that they have an address.
+/// How long neighbours have to reply to a probe.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_millis(50);
 
-/// So often they are asked in that time, since a frame can be lost.
+/// Number of probes within the timeout, since a frame can be lost.
 const QUESTIONS: u32 = 2;
 
-/// More than a frame of Ethernet has; what is beyond is of no interest.
+/// Receive buffer size in bytes, larger than an Ethernet frame. Any excess is irrelevant.
 const FRAME_MAX: usize = 2048;
 
-/// What an interface is on its wire. On InfiniBand an address is announced, and neighbours are not asked.
+/// The interface's link-layer address. On InfiniBand there are announcements, but no probes.
 enum Own {
     Ethernet(Mac),
     InfiniBand(Ports),
 }
 
-/// What an interface's neighbours say about one address.
+/// A packet socket for the frames about one address on one interface.
 pub(super) struct Wire {
     socket: Socket,
     own: Own,
     address: IpAddr,
-    /// The interface's name and number.
+    /// The interface's name and index.
     name: String,
     pub(super) index: usize,
 }
 
 impl Wire {
-    /// Hears them from now on. None on an interface without neighbours.
+    /// Opens the socket and starts receiving. Returns `None` for an interface without neighbours.
     pub(super) fn open(interface: &Interface, address: IpAddr) -> io::Result<Option<Self>> {
         let ethernet = interface.mac().map(Own::Ethernet);
         let own = ethernet.or_else(|| interface.infiniband().map(Own::InfiniBand));
@@ -65,7 +65,7 @@ impl Wire {
         }))
     }
 
-    /// Who else has the address, or is about to take it?
+    /// Probes, and returns the neighbour that has the address or is about to take it.
     pub(super) fn ask(&self, within: Duration) -> io::Result<Option<Mac>> {
         if matches!(self.own, Own::InfiniBand(_)) {
             return Ok(None);
@@ -88,7 +88,7 @@ impl Wire {
         Ok(None)
     }
 
-    /// Asks them, and waits for nobody.
+    /// Sends one probe without waiting for a reply.
     pub(super) fn question(&self) -> io::Result<()> {
         match self.own {
             Own::Ethernet(own) => self.socket.send(&question(own, self.address)).map(drop),
@@ -96,22 +96,22 @@ impl Wire {
         }
     }
 
-    /// From now on it waits for nobody who says something.
+    /// Makes the socket non-blocking.
     pub(super) fn listen(&self) -> io::Result<()> {
         self.socket.set_nonblocking(true)
     }
 
-    /// Who has said meanwhile that it has the address: one after the other.
+    /// Returns the sender of the next pending claim to hold the address.
     pub(super) fn next_holder(&self) -> Option<Mac> {
         loop {
-            // A wire that is gone says nothing.
+            // An error, such as a removed interface, counts as no claim.
             if let Some(Claim { mac, has_it: true }) = self.receive().ok()?? {
                 return Some(mac);
             }
         }
     }
 
-    /// Tells everybody that the address is here now.
+    /// Announces that this host has the address.
     pub(super) fn announce(&self) -> io::Result<()> {
         self.send(&match self.own {
             Own::Ethernet(own) => announcements(own, own, self.address, self.is_router()),
@@ -119,7 +119,7 @@ impl Wire {
         })
     }
 
-    /// Tells everybody that this neighbour has the address.
+    /// Announces that `holder` has the address.
     pub(super) fn announce_for(&self, holder: Mac) -> io::Result<()> {
         match self.own {
             Own::Ethernet(own) => {
@@ -134,13 +134,14 @@ impl Wire {
         sent.try_for_each(|sent| sent.map(drop))
     }
 
-    /// Neighbours that use this host as their router would forget it if it did not say so each time.
+    /// Returns whether the interface forwards IPv6. Neighbours drop a router unless each of its
+    /// advertisements has the Router flag.
     fn is_router(&self) -> bool {
         let forwards = format!("/proc/sys/net/ipv6/conf/{}/forwarding", self.name);
         read_to_string(forwards).is_ok_and(|text| text.trim() == "1")
     }
 
-    /// The next frame, and what it says. None when there is none in time.
+    /// Receives one frame and parses its claim, if any. Returns `None` on timeout.
     fn receive(&self) -> io::Result<Option<Option<Claim>>> {
         let mut frame = [0; FRAME_MAX];
         let (length, from) = match recvfrom::<LinkAddr>(self.socket.as_raw_fd(), &mut frame) {
@@ -148,7 +149,7 @@ impl Wire {
             Err(Errno::EAGAIN | Errno::EINTR) => return Ok(None),
             Err(errno) => return Err(errno.into()),
         };
-        // Before it was bound the socket heard every interface.
+        // Until it was bound, the socket received from every interface.
         let is_here = from.is_some_and(|from| from.ifindex() == self.index);
         let frame = frame.get(..length).unwrap_or_default();
         let said = match self.own {
@@ -159,8 +160,8 @@ impl Wire {
     }
 }
 
-/// Does the machine with this MAC answer for one of these addresses as well? A kernel does on each of its interfaces, whichever of
-/// them the address is on.
+/// Returns whether the machine with this MAC also replies for one of `machines`. A kernel replies
+/// on all its interfaces, whichever one has the address.
 pub(super) fn is_one_of(interface: &Interface, mac: Mac, machines: &[IpAddr]) -> io::Result<bool> {
     for address in machines {
         let wire = Wire::open(interface, *address)?;

@@ -1,4 +1,4 @@
-//! What the kernel is told and asked about addresses and routes, in the messages of rtnetlink.
+//! Changes and queries addresses and routes through rtnetlink.
 
 use super::Network;
 use bytemuck::{Pod, Zeroable, bytes_of, pod_read_unaligned};
@@ -9,13 +9,13 @@ use std::io::{self, Read};
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// The kernel looks for no duplicate: `IFA_F_NODAD`.
+/// `IFA_F_NODAD`: disables duplicate address detection.
 const NO_DETECTION: u8 = 2;
 
-/// The kernel answers in the same system call; this is for a kernel that does not.
+/// A safety timeout. The kernel normally replies within the same system call.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
-/// The kernel puts no more than this into one answer with many messages.
+/// Maximum size of one multi-message reply from the kernel, in bytes.
 const DUMPED_AT_ONCE: usize = 32 << 10;
 
 #[repr(C)]
@@ -69,11 +69,11 @@ struct AttributeHeader {
     kind: u16,
 }
 
-/// Adds it; one that is there already stays.
+/// Adds an address. Succeeds if it already exists.
 pub(super) fn add(interface: usize, network: Network) -> io::Result<()> {
     let mut body = body(interface, network)?;
     if network.address.is_ipv6() {
-        // The host does not speak from it unless it is told to.
+        // Mark the address as deprecated, so that the host does not pick it as a source by default.
         let lifetimes = Lifetimes {
             preferred: 0,
             valid: u32::MAX,
@@ -89,7 +89,7 @@ pub(super) fn add(interface: usize, network: Network) -> io::Result<()> {
     }
 }
 
-/// Removes it; one that is not there is gone.
+/// Removes an address. Succeeds if it is already gone.
 pub(super) fn remove(interface: usize, network: Network) -> io::Result<()> {
     let gone = [libc::EADDRNOTAVAIL, libc::ENODEV].map(Some);
     match ask(libc::RTM_DELADDR, 0, &body(interface, network)?) {
@@ -98,8 +98,8 @@ pub(super) fn remove(interface: usize, network: Network) -> io::Result<()> {
     }
 }
 
-/// Tells the kernel that this network is on the interface, and that the host speaks there from this very address. The route goes
-/// with the address.
+/// Adds an on-link route to `network`, with its address as the preferred source. The kernel removes
+/// the route with the address.
 pub(super) fn add_route(interface: usize, network: Network) -> io::Result<()> {
     let message = RouteMessage {
         family: family(network.address),
@@ -129,11 +129,11 @@ pub(super) fn add_route(interface: usize, network: Network) -> io::Result<()> {
 pub(super) struct OnLink {
     pub(super) interface: usize,
     pub(super) network: Network,
-    /// The address from which the host speaks there, if the route names one.
+    /// The route's preferred source address, if any.
     pub(super) speaks_from: Option<IpAddr>,
 }
 
-/// All of those by which this host finds others.
+/// Returns the on-link unicast routes of the main table.
 pub(super) fn on_link() -> io::Result<Vec<OnLink>> {
     let message = RouteMessage::zeroed();
     let mut found = Vec::new();
@@ -160,7 +160,7 @@ pub(super) fn on_link() -> io::Result<Vec<OnLink>> {
     }
 }
 
-/// The first message of these bytes, and what is behind it.
+/// Splits off the first message, and returns its type, its body and the remaining bytes.
 fn message_in(bytes: &[u8]) -> Option<(u16, &[u8], &[u8])> {
     let (header, _) = bytes.split_at_checked(size_of::<Header>())?;
     let header: Header = pod_read_unaligned(header);
@@ -183,7 +183,7 @@ fn route_in(body: &[u8]) -> Option<OnLink> {
             libc::RTA_DST => to = address_in(value),
             libc::RTA_PREFSRC => speaks_from = address_in(value),
             libc::RTA_OIF => interface = value.get(..4).map(pod_read_unaligned::<u32>),
-            // By a router, or by more ways than one.
+            // Skip gateway and multipath routes.
             libc::RTA_GATEWAY | libc::RTA_VIA | libc::RTA_MULTIPATH => return None,
             _ => {}
         }
@@ -198,7 +198,7 @@ fn route_in(body: &[u8]) -> Option<OnLink> {
     })
 }
 
-/// The first attribute of these bytes, and what is behind it.
+/// Splits off the first attribute, and returns its type, its value and the remaining bytes.
 fn attribute_in(bytes: &[u8]) -> Option<(u16, &[u8], &[u8])> {
     let (header, _) = bytes.split_at_checked(size_of::<AttributeHeader>())?;
     let header: AttributeHeader = pod_read_unaligned(header);
@@ -217,7 +217,7 @@ fn body(interface: usize, network: Network) -> io::Result<Vec<u8>> {
     let message = AddressMessage {
         family: family(network.address),
         prefix: network.prefix,
-        // We have asked the neighbours ourselves.
+        // We have already probed for duplicates.
         flags: if network.address.is_ipv6() {
             NO_DETECTION
         } else {
@@ -239,7 +239,7 @@ fn attribute(body: &mut Vec<u8>, kind: u16, value: &[u8]) {
     body.extend_from_slice(value);
 }
 
-/// Sends one message, and takes the kernel's word for it.
+/// Sends one request and waits for the kernel's acknowledgement.
 fn ask(kind: u16, flags: i32, body: &[u8]) -> io::Result<()> {
     let mut socket = open()?;
     send(&mut socket, kind, flags | libc::NLM_F_ACK, body)?;

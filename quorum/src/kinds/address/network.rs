@@ -14,7 +14,7 @@ pub(super) struct Network {
 }
 
 impl Network {
-    /// This address alone.
+    /// Returns `address` as a /32 or /128.
     pub(super) const fn single(address: IpAddr) -> Self {
         let prefix = match address {
             IpAddr::V4(_) => 32,
@@ -23,22 +23,22 @@ impl Network {
         Self { address, prefix }
     }
 
-    /// Is it one address alone?
+    /// Returns whether this is a /32 or /128.
     pub(super) fn is_single(self) -> bool {
         self == Self::single(self.address)
     }
 
-    /// Its first address, by which routes name it.
+    /// Returns the network's first address, which identifies it in routes.
     pub(super) fn first(self) -> IpAddr {
         Prefix::of(self.address, self.prefix).first()
     }
 
-    /// Is this address in it?
+    /// Returns whether the network contains `address`.
     pub(super) fn has(self, address: IpAddr) -> bool {
         Prefix::of(self.address, self.prefix).has(address)
     }
 
-    /// Can one host have this address?
+    /// Returns whether the address can be assigned to a host.
     fn is_for_a_host(self) -> bool {
         let address = self.address;
         if address.is_loopback() || address.is_multicast() || address.is_unspecified() {
@@ -49,7 +49,7 @@ impl Network {
             IpAddr::V4(address) => {
                 let last = u32::MAX.checked_shr(u32::from(self.prefix)).unwrap_or(0);
                 let within = address.to_bits() & last;
-                // Networks of two addresses and of one have no address for all.
+                // A /31 or /32 has no broadcast address.
                 self.prefix >= 31 || (within != 0 && within != last)
             }
         }
@@ -79,7 +79,7 @@ impl FromStr for Network {
     }
 }
 
-/// The network, by its first address.
+/// Formats the network with its first address.
 impl fmt::Display for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.first(), self.prefix)

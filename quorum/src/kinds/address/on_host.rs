@@ -1,4 +1,4 @@
-//! The addresses that this host has by its own configuration, for whoever shows its networks.
+//! Lists this host's configured addresses, for displaying its networks.
 
 use super::host::{Interface, is_brought, networks_by_routes};
 use super::network::Network;
@@ -6,22 +6,23 @@ use crate::kinds::Trouble;
 use quorum_core::views::Prefix;
 use std::net::IpAddr;
 
-/// One address.
+/// An address of this host.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct OnHost {
     pub(crate) interface: String,
     pub(crate) address: IpAddr,
-    /// The network that it is in.
+    /// The address's network.
     pub(crate) prefix: Prefix,
-    /// Why nobody is reached by it.
+    /// Why the interface is unusable, if it is.
     pub(crate) fault: Option<String>,
-    /// Only this host itself has that network.
+    /// Whether the address is on the loopback interface.
     pub(crate) is_loopback: bool,
-    /// It is there without a network: a group has brought it, or the host is a cloud's.
+    /// Whether the address has no network, because a group added it or the host is in a cloud.
     pub(crate) is_single: bool,
 }
 
-/// All of them. What is there alone belongs to a group, unless the host has no other address in its network.
+/// Lists all addresses. A /32 or /128 counts as a group's, unless the host has no other address in
+/// its network.
 pub(crate) fn on_host() -> Result<Vec<OnHost>, Trouble> {
     let interfaces = Interface::all()?;
     let mut found = Vec::new();

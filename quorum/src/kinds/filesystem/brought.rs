@@ -1,4 +1,4 @@
-//! What this cluster has mounted on this host, by its notes.
+//! The mounts that the cluster has made on this host, according to its notes.
 
 use super::super::Place;
 use super::super::note::{self, Noted, Stage, group, owner};
@@ -7,13 +7,13 @@ use super::mount::resolved;
 use crate::block::mounts::{Mount, Table};
 use std::path::{Path, PathBuf};
 
-/// What is noted of a mount: its number, and the disk that refuses other nodes for it.
+/// Formats the detail of a mount's note: the mount ID and the disk that is fenced for it.
 pub(super) fn detail(mount: Option<&Mount>, fence: Option<&str>) -> String {
     let mount = mount.map_or_else(|| "-".to_owned(), |mount| mount.id.to_string());
     format!("{mount} {}", fence.unwrap_or_default())
 }
 
-/// The file systems that the other resources of this host have.
+/// The file systems of the other resources on this host.
 pub(super) struct Brought(Vec<Other>);
 
 struct Other {
@@ -24,7 +24,7 @@ struct Other {
 }
 
 impl Brought {
-    /// As seen by one resource.
+    /// Reads the notes of all resources except the one at `place`.
     pub(super) fn of(place: &Place) -> Self {
         let (own, group) = (owner(place), format!("{}/", group(place)));
         let noted = note::all(FOLDER).into_iter();
@@ -38,13 +38,13 @@ impl Brought {
         Self(others.map(other).collect())
     }
 
-    /// Is this mount another resource's?
+    /// Returns whether `mount` belongs to another resource.
     pub(super) fn is_of_another(&self, mount: &Mount) -> bool {
         let mut others = self.0.iter();
         others.any(|other| other.is_mounted && other.at == mount.at)
     }
 
-    /// Has another resource of the group mounted the same file system?
+    /// Returns whether another resource of the group has mounted the same file system.
     pub(super) fn has_another(&self, table: &Table, own: &Mount) -> bool {
         let is_same = |mount: &Mount| mount.file_system == own.file_system && mount.id != own.id;
         table
@@ -52,13 +52,13 @@ impl Brought {
             .any(|mount| is_same(mount) && self.is_of_group(mount))
     }
 
-    /// Has another resource of the group mounted this disk?
+    /// Returns whether another resource of the group has mounted `disk`.
     pub(super) fn has_disk(&self, table: &Table, disk: &Path) -> bool {
         let is_same = |mount: &Mount| self.is_of_group(mount) && mount.is_of(disk) == Some(true);
         table.iter().any(is_same)
     }
 
-    /// Does another resource of the group need this disk to refuse other nodes?
+    /// Returns whether another resource of the group needs this disk to stay fenced.
     pub(super) fn needs_fence(&self, fence: &str) -> bool {
         let mut others = self.0.iter();
         others.any(|other| other.is_of_group && other.fence == fence)

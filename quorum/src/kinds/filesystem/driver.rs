@@ -1,4 +1,4 @@
-//! What mounts a file system on this node: a driver of its kernel, or a program.
+//! Finds the kernel driver or helper program that mounts a file system on this node.
 
 use super::super::Trouble;
 use super::super::errand::PROGRAMS;
@@ -7,7 +7,7 @@ use std::path::Path;
 
 const RELEASE: &str = "/proc/sys/kernel/osrelease";
 
-/// What mounts the file systems that there are, the better one first.
+/// The drivers for each supported file system, in order of preference.
 const DRIVERS: [(&str, &[Driver]); 7] = [
     (
         "an ext2, ext3 or ext4 file system",
@@ -19,7 +19,7 @@ const DRIVERS: [(&str, &[Driver]); 7] = [
         "an NTFS file system",
         &[
             Driver::kernel("ntfs3"),
-            // Before that it was another one, which wrote next to nothing.
+            // In earlier kernels this name meant another driver, with almost no write support.
             Driver::since("ntfs", (7, 1)),
             Driver::program("ntfs-3g"),
         ],
@@ -29,18 +29,19 @@ const DRIVERS: [(&str, &[Driver]); 7] = [
     ("an F2FS file system", &[Driver::kernel("f2fs")]),
 ];
 
-/// What mounts a file system.
+/// A kernel driver or helper program that mounts a file system.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Driver {
-    /// As mount(8) calls it.
+    /// The type name for mount(8).
     pub(super) name: &'static str,
-    /// It is a program that stays, and ends with its mount; else it is in the kernel, from this version on.
+    /// Whether this is a daemon that exits on unmount. Otherwise it is a kernel driver, available
+    /// from version `since`.
     is_program: bool,
     since: (u32, u32),
 }
 
 impl Driver {
-    /// The one for what is called so among the contents of disks.
+    /// Returns the best available driver for the detected disk content `found`.
     pub(super) fn of(found: &str) -> Result<Self, Trouble> {
         let known = DRIVERS.iter().find(|(content, _)| *content == found);
         let drivers = known.map_or(&[][..], |(_, drivers)| drivers);
@@ -78,7 +79,7 @@ impl Driver {
         }
     }
 
-    /// Is it on this node? One that is to be loaded is in the list of the kernel's modules.
+    /// Returns whether the driver is installed, loaded, or listed as a kernel module.
     fn is_here(self) -> bool {
         if self.is_program {
             return is_installed(&format!("mount.{}", self.name));
@@ -88,27 +89,28 @@ impl Driver {
         let known = read_to_string("/proc/filesystems").unwrap_or_default();
         let is_loaded = known.lines().any(|line| line.trim_start() == self.name);
         let can_be_loaded = || {
-            // Without a list nobody knows: the kernel will say.
+            // Without a module list we cannot know; the kernel will decide at mount time.
             let file = format!("/{}.ko", self.name);
             read_to_string(&modules).map_or(self.is_usual(), |list| list.contains(&file))
         };
         version_in(&release) >= self.since && (is_loaded || can_be_loaded())
     }
 
-    /// Is it the only one for its file systems?
+    /// Returns whether this is the only driver for its file system.
     fn is_usual(self) -> bool {
         let mut alone = DRIVERS.iter().filter(|(_, drivers)| drivers.len() == 1);
         alone.any(|(_, drivers)| drivers[0] == self)
     }
 
-    /// What a node that died has left has to be put right first, and by which program. The others do it themselves.
+    /// Returns the command that repairs the file system after a node crash, or `None` if the driver
+    /// recovers automatically.
     pub(super) fn repair(self) -> Option<[&'static str; 2]> {
         let is_ntfs = self.name.starts_with("ntfs");
         (is_ntfs && !self.is_program).then_some(["ntfsfix", "--clear-dirty"])
     }
 }
 
-/// Of a release such as `6.12.48+deb13-amd64`.
+/// Parses the major and minor version of a release such as `6.12.48+deb13-amd64`.
 fn version_in(release: &str) -> (u32, u32) {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit());
     let mut number = || numbers.next()?.parse().ok();
@@ -120,7 +122,7 @@ fn is_installed(program: &str) -> bool {
     folders.any(|folder| Path::new(folder).join(program).exists())
 }
 
-/// Which of these contents is a file system that something mounts.
+/// Returns the first supported file system among the detected contents.
 pub(super) fn known_among(found: &[&'static str]) -> Option<&'static str> {
     let mut known = DRIVERS.iter().map(|(content, _)| *content);
     known.find(|content| found.contains(content))

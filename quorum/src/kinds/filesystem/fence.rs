@@ -1,18 +1,20 @@
-//! The disk of a file system refuses every node but the one that the group is assigned to.
+//! Fences a file system's disk, so that it rejects every node except the group's assigned one.
 //!
 //! ```text
-//!   take:  look ─► register on every path ─► preempt and abort what is older ─► reserve ─► look: it is ours alone
-//!   keep:  look: it is ours ─► the same, so that paths that came since are registered, and whoever registered since is not
-//!   give back: clear, or unregister where somebody else has registered
+//!   take:     read ─► register all paths ─► preempt and abort older keys ─► reserve ─► verify
+//!   keep:     verify ─► as for take, to register new paths and remove new registrants
+//!   release:  clear, or only unregister if another host has registered
 //! ```
 //!
-//! The reservation is Write Exclusive, Registrants Only: all paths of the node write. It outlasts a power loss of the disk
-//! where that can be had. Nobody is waited for: whose turn it is was decided in the log.
+//! The reservation is Write Exclusive, Registrants Only, so all paths of the node can write. It
+//! survives a power loss if the disk supports that. There is no challenge wait, because the log has
+//! already decided which node gets the disk.
 //!
 //! Invariants:
-//! * nothing is changed on a disk that somebody else has but an earlier assignment of the same group;
-//! * whoever had it writes nothing any more when [`Fence::take`] returns, not even what was on its way;
-//! * a command whose end is not known is followed by a look.
+//! * a disk that is in use is changed only if its user is an earlier assignment of the same group;
+//! * when [`Fence::take`] returns, no write of the previous holder can complete, not even one in
+//!   flight;
+//! * after a command with an unknown outcome, the state is read again.
 
 #[cfg(test)]
 mod tests;
@@ -28,10 +30,11 @@ use std::time::Duration;
 
 const KIND: ReservationType = ReservationType::WriteExclusiveRegistrantsOnly;
 
-/// Each look is followed by one change. A disk with more leftovers than this has another trouble.
+/// Maximum number of steps, each a read and one change. A disk with more stale keys than this has a
+/// different problem.
 const STEPS_MAX: u32 = 64;
 
-/// How often one REGISTER is sent again for an attention: a nexus queues few.
+/// Maximum attempts of one REGISTER that gets unit attentions. A nexus queues only a few.
 const ATTENTIONS_MAX: u32 = 8;
 
 /// The fence of one assignment around one disk.
@@ -42,7 +45,7 @@ pub(super) struct Fence {
     bound: Duration,
 }
 
-/// What a state asks for next.
+/// The next action that the disk's state requires.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Step {
     Preempt(Key),
@@ -52,7 +55,8 @@ enum Step {
 }
 
 impl Fence {
-    /// Around the disk of this name, or around that which this partition is a part of. Each command may take so long.
+    /// Creates a fence for `disk`, or for its parent if it is a partition. `timeout` applies to
+    /// each command.
     pub(super) fn new(disk: String, assignment: Assignment, bound: Duration) -> Self {
         Self {
             disk,
@@ -61,7 +65,7 @@ impl Fence {
         }
     }
 
-    /// Takes the disk for this assignment. `say` tells what people should know.
+    /// Takes the disk for this assignment. `report` receives warnings for the operator.
     pub(super) fn take(&self, say: &mut dyn FnMut(&str)) -> Outcome {
         let mut opened = self.open()?;
         let can = opened.capabilities()?;
@@ -75,8 +79,8 @@ impl Fence {
         self.go_on(&mut opened, outlasts, say)
     }
 
-    /// Is it still ours, as far as it answers? What else has come to it since is put right. A disk that is silent for a while is
-    /// no reason to end what is on it.
+    /// Checks that we still hold the disk, and repairs its registrations. Succeeds if the disk does
+    /// not respond, because a temporary outage is no reason to stop its users.
     pub(super) fn keep(&self) -> Outcome {
         let Ok(mut opened) = self.open() else {
             return Ok(());
@@ -90,13 +94,13 @@ impl Fence {
         if self.is_alone_on_all_paths(&mut opened, &state, outlasts) {
             return Ok(());
         }
-        // What came of it is looked at.
+        // The next read shows the result.
         let _tried = self.go_on(&mut opened, outlasts, &mut |_| {});
         opened.state().map_or(Ok(()), |state| self.is_ours(&state))
     }
 
-    /// Has nobody else registered, and may every path write? A session that was made anew can be another nexus to the disk: then
-    /// the key is there, and the path is refused all the same.
+    /// Returns whether only our key is registered and every path may write. A re-established
+    /// session can be a new nexus, which is rejected even though the key is present.
     fn is_alone_on_all_paths(
         &self,
         opened: &mut Opened,
@@ -119,7 +123,8 @@ impl Fence {
         let bound = self.bound;
         let may_write = |path: &mut Path| {
             let Some(own) = &path.nexus else {
-                // Only the disk knows. The key that a nexus has changes nothing.
+                // The nexus is unknown, so ask the disk. Registering a nexus's current key changes
+                // nothing.
                 let answer = register(path, key, &[Some(key)], outlasts, bound);
                 return !matches!(answer, Answer::Conflict { .. });
             };
@@ -129,13 +134,14 @@ impl Fence {
         state.registrations.len() >= paths.len() && paths.iter_mut().all(may_write)
     }
 
-    /// Is it still ours? Changes nothing.
+    /// Checks that we still hold the disk, without changing anything.
     pub(super) fn look(&self) -> Outcome {
         let state = self.open()?.state()?;
         self.is_ours(&state)
     }
 
-    /// Takes reservation and key away, unless another file system of this node on the same disk needs them.
+    /// Removes the reservation and key, unless another file system on the same disk is mounted on
+    /// this node.
     pub(super) fn give_back(&self) -> Outcome {
         let mut opened = self.open()?;
         let mut usages = opened.disk.usages.iter();
@@ -151,7 +157,7 @@ impl Fence {
             if state.registrations.iter().all(|entry| entry.key == key) {
                 let answer = opened.send(&Verb::Clear { key });
                 if matches!(answer, Answer::Conflict { .. }) {
-                    // The key is that of a session before this one.
+                    // An earlier session registered the key.
                     self.register(&mut opened, &state, false, &mut |_| {})?;
                 }
             } else {
@@ -186,7 +192,7 @@ impl Fence {
         }
     }
 
-    /// From whatever the disk's state is to "ours alone".
+    /// Drives the disk from its current state to being held only by this assignment.
     fn go_on(&self, opened: &mut Opened, outlasts: bool, say: &mut dyn FnMut(&str)) -> Outcome {
         let key = self.assignment.key();
         let mut registered = false;
@@ -221,14 +227,14 @@ impl Fence {
         )))
     }
 
-    /// What this state asks for, once this node is registered.
+    /// Returns the next step for `state`, assuming that this node is registered.
     fn next(&self, state: &PersistentState) -> Result<Step, Trouble> {
         let key = self.assignment.key();
         let holds = state.is_held_by(key);
         for entry in &state.registrations {
             match self.assignment.kin(entry.key) {
                 Kin::Same | Kin::Earlier => {}
-                // Who holds the disk removes whoever has registered since.
+                // As the holder, we remove foreign keys that were registered later.
                 Kin::Stranger if holds => {}
                 Kin::Later | Kin::Stranger => {
                     return Err(Trouble(format!(
@@ -240,7 +246,7 @@ impl Fence {
                 }
             }
         }
-        // The holder first: whoever preempts the holder holds.
+        // Preempt the holder first, which transfers the reservation to us.
         let holder = state.reservation.and_then(|held| held.key);
         let registrants = state.registrations.iter().map(|entry| entry.key);
         let mut others = holder.into_iter().chain(registrants);
@@ -254,7 +260,8 @@ impl Fence {
         })
     }
 
-    /// Puts the key on every path. One that does not answer is left out and named: what is written by it is refused.
+    /// Registers the key on every path. A path that fails is skipped and reported; the disk rejects
+    /// its writes.
     fn register(
         &self,
         opened: &mut Opened,
@@ -264,7 +271,7 @@ impl Fence {
     ) -> Outcome {
         let key = self.assignment.key();
         let known = state.registrations.iter().map(|entry| entry.key);
-        // What this nexus has is found out by trying: not every way tells.
+        // Not every transport reports a nexus's current key, so try the candidates.
         let mut guesses = vec![None, Some(key)];
         guesses.extend(
             known

@@ -1,4 +1,4 @@
-//! Which file system is on a disk, and making one where there is nothing.
+//! Detects the file system on a disk, and formats an empty disk.
 
 use super::super::Trouble;
 use super::driver::{self, Driver};
@@ -13,14 +13,14 @@ use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
-/// From one look at whether a file system is made to the next.
+/// Interval between checks of whether mkfs has finished.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
-/// From one word about it to the next.
+/// Interval between progress reports.
 const TOLD_AGAIN: Duration = Duration::from_secs(10);
-/// So much of what its program says is read.
+/// Maximum number of bytes read from the standard error of mkfs.
 const TEXT_MAX: u64 = 4096;
 
-/// A file system that is made on an empty disk.
+/// A file system type with which an empty disk can be formatted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Format {
     Ext4,
@@ -29,13 +29,13 @@ pub(super) enum Format {
     Ntfs,
 }
 
-/// What is known of a file system.
+/// The properties of a file system type.
 struct About {
     format: Format,
     word: &'static str,
-    /// As [`content`] calls it.
+    /// The description that [`content`] uses.
     content: &'static str,
-    /// The program that makes it, and how it is told to ask nothing.
+    /// The mkfs command, with options that make it non-interactive.
     make: &'static [&'static str],
     package: &'static str,
 }
@@ -87,12 +87,12 @@ impl Format {
         about
     }
 
-    /// Can this node make and mount it?
+    /// Returns the driver for this format, or an error if this node has none.
     pub(super) fn is_usable(self) -> Result<Driver, Trouble> {
         Driver::of(self.about().content)
     }
 
-    /// Makes it. The disk has to be empty.
+    /// Formats the device, which must be empty.
     fn make(self, device: &Path, say: &mut dyn FnMut(&str)) -> Result<(), Trouble> {
         let About {
             make,
@@ -113,7 +113,7 @@ impl Format {
         command.args(arguments).arg(device).process_group(0);
         command.stdin(Stdio::null()).stdout(Stdio::null());
         let mut making = command.stderr(Stdio::piped()).spawn().map_err(failed)?;
-        // A large disk takes minutes: each word is a sign of life.
+        // A large disk takes minutes, so report progress to show that the worker is alive.
         let mut next_word = now();
         let ended = loop {
             if let Some(ended) = making.try_wait().map_err(failed)? {
@@ -140,7 +140,8 @@ impl Format {
     }
 }
 
-/// What mounts the file system on this device. If there is nothing at all it is made first, in this format.
+/// Returns the driver for the file system on `device`. An empty device is first formatted with
+/// `format`.
 pub(super) fn ready(
     device: &Path,
     format: Option<Format>,
@@ -154,7 +155,7 @@ pub(super) fn ready(
                 "{name} is empty: with format=ext4 (or xfs, btrfs, ntfs) its first start makes a file system there"
             )));
         };
-        // What nobody could mount is not made.
+        // Do not create a file system that this node cannot mount.
         format.is_usable()?;
         format.make(device, say)?;
         found = on(device)?;
@@ -182,7 +183,7 @@ fn on(device: &Path) -> Result<Vec<&'static str>, Trouble> {
 
 fn read_ends(device: &Path) -> io::Result<(Vec<u8>, Vec<u8>, u64)> {
     let mut device = File::open(device)?;
-    // Whoever has it open has kept pages in memory from before another node wrote.
+    // If a process has kept the device open, cached pages may predate another node's writes.
     posix_fadvise(&device, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)?;
     let bytes = device.seek(SeekFrom::End(0))?;
     let window = u64::try_from(WINDOW_BYTES).unwrap_or(u64::MAX).min(bytes);

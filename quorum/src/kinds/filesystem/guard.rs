@@ -1,4 +1,5 @@
-//! Who keeps every other node away from the disk: a fence of the group's own; on the quorum disk its owner; or nobody.
+//! How the disk is protected from other nodes: by the group's own fence, by ownership of the quorum
+//! disk, or not at all.
 
 use super::super::{Outcome, Place, Trouble};
 use super::fence::Fence;
@@ -10,12 +11,12 @@ use std::time::Duration;
 pub(super) enum Guard {
     Fence(Fence),
     Owner(QuorumDisk),
-    /// People have said `fence=none`.
+    /// The operator set `fence=none`.
     Nobody,
 }
 
 impl Guard {
-    /// Each command to the disk may take so long.
+    /// Selects the guard. `command_max` is the timeout of each disk command.
     pub(super) fn new(
         place: &Place,
         settings: &Settings,
@@ -53,7 +54,7 @@ impl Guard {
         }
     }
 
-    /// Is it still ours, as far as it answers?
+    /// Checks that we still hold the disk. Succeeds if the disk does not respond.
     pub(super) fn keep(&self) -> Outcome {
         match self {
             Self::Fence(fence) => fence.keep(),
@@ -62,7 +63,7 @@ impl Guard {
         }
     }
 
-    /// Is it still ours? Changes nothing.
+    /// Checks that we still hold the disk, without changing anything.
     pub(super) fn look(&self) -> Outcome {
         match self {
             Self::Fence(fence) => fence.look(),
@@ -71,7 +72,7 @@ impl Guard {
         }
     }
 
-    /// Nothing of this group is on the disk any more.
+    /// Releases the disk once the group no longer uses it.
     pub(super) fn give_back(&self) -> Outcome {
         match self {
             Self::Fence(fence) => fence.give_back(),

@@ -1,15 +1,16 @@
-//! The key under which an assignment has the disks of its group.
+//! The reservation key with which an assignment holds its group's disks.
 //!
 //! ```text
 //!  63     56 55                       32 31                                     0
 //! +---------+---------------------------+----------------------------------------+
-//! | magic   | tag of cluster and group  | the assignment's place in the log      |
+//! | magic   | tag of cluster and group  | the assignment's index in the log      |
 //! +---------+---------------------------+----------------------------------------+
 //! ```
 //!
-//! An assignment names one node, so its place stands for the node, too. Places are counted over all epochs, and what runs was
-//! durable before: of two assignments of one group the later one has the higher place. The magic is not that of arbiters, so
-//! neither of the two takes the other's disk.
+//! An assignment names one node, so its index also identifies the node. Indexes continue across
+//! epochs, and an assignment is durable before it runs, so the later of a group's two assignments
+//! has the higher index. The magic differs from that of arbiters, so groups and arbiters never take
+//! each other's disks.
 
 use quorum_core::arbitration::KeyParts;
 use quorum_core::ids::Position;
@@ -18,14 +19,14 @@ use scsi::reservation::{Key, PersistentState, Registration};
 const MAGIC: u64 = 0xA8 << 56;
 const TAG_BITS: u32 = 0x00ff_ffff;
 
-/// An assignment of a group, as it stands in a key.
+/// An assignment of a group, as encoded in a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Assignment {
     tag: u32,
     place: u32,
 }
 
-/// What another key is to an assignment.
+/// How a key relates to an assignment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kin {
     Same,
@@ -34,11 +35,11 @@ pub(super) enum Kin {
     Stranger,
 }
 
-/// Who registers such a key.
+/// The kind of registrant that a key belongs to.
 enum Whose {
     Group(Kin),
     OtherGroup,
-    /// A node, by its number.
+    /// The arbiter of the node with this number.
     Arbiter(u8),
     Nobody,
 }
@@ -47,7 +48,7 @@ impl Assignment {
     pub(super) fn new(cluster: &str, group: &str, position: Position) -> Self {
         let mut tag = crc32fast::Hasher::new();
         tag.update(cluster.as_bytes());
-        tag.update(&[0]); // ends the name: no cluster's name runs into a group's
+        tag.update(&[0]); // separates the cluster name from the group name
         tag.update(group.as_bytes());
         Self {
             tag: tag.finalize() & TAG_BITS,
@@ -72,7 +73,8 @@ impl Assignment {
         })
     }
 
-    /// Places begin anew after four thousand million transactions: of two the one that is nearer ahead is the later one.
+    /// Compares `key` with this assignment. Indexes wrap after 2^32 transactions, so this uses
+    /// serial number arithmetic.
     pub(super) fn kin(self, key: Key) -> Kin {
         match Self::decode(key).filter(|other| other.tag == self.tag) {
             None => Kin::Stranger,
@@ -91,7 +93,7 @@ impl Assignment {
         }
     }
 
-    /// What there is to do about a key that is in the way.
+    /// Returns advice for the operator about a conflicting key.
     pub(super) fn advice(self, key: Key) -> &'static str {
         match self.whose(key) {
             Whose::Group(_) => "",
@@ -103,7 +105,7 @@ impl Assignment {
         }
     }
 
-    /// Whose key it is, for people, with the port that has registered it where the disk tells.
+    /// Describes a key's owner for the operator, with the registering port if the disk reports it.
     pub(super) fn name(self, key: Key, state: &PersistentState) -> String {
         let place = Self::decode(key).map_or(0, |other| other.place);
         let whose = match self.whose(key) {

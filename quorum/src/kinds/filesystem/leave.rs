@@ -1,17 +1,20 @@
-//! Unmounting a file system for good, wherever it is mounted by then.
+//! Unmounts a file system completely, wherever it is mounted.
 //!
-//! A lazy unmount is none: what still has a file open goes on writing, and the next node would mount beside it. So a file system
-//! that is busy stays mounted, and whoever keeps it is named, or killed in the end.
+//! A lazy unmount is not enough: processes with open files keep writing while the next node mounts
+//! the disk. A busy file system therefore stays mounted, and its users are reported and eventually
+//! killed.
 //!
-//! It can be mounted in more places than its own: bind mounts, and copies in the mount namespaces that were made since. Other file
-//! systems may stand on it. All of that goes first, and its own place last.
+//! The file system can also have bind mounts, copies in newer mount namespaces, and other file
+//! systems mounted on top. All of those are unmounted first, and its own mount point last.
 //!
-//! A namespace of users with fewer rights, such as that of a browser or of a container without root, keeps what it was made with for
-//! as long as it lives. Nobody in it need know of the file system, so nobody is ended for that: the file system takes no writes from
-//! then on, and what is left of it here harms no other node. On this node it cannot start before that namespace is gone.
+//! An unprivileged namespace, such as that of a browser or a rootless container, keeps its
+//! inherited mounts for as long as it exists. Its processes may not even know of the file system,
+//! so they are not killed. Instead the file system is made read-only, so that the remaining mount
+//! harms no other node. The resource cannot start on this node again until that namespace is gone.
 //!
-//! Invariant: as long as it is in its own place, it is the one that this group has brought to this host, so whatever stands on it
-//! or uses it is in the group's way. When it is not there any more, somebody else has the disk: nothing of that is touched.
+//! Invariant: while the file system is at its own mount point, it belongs to this group, so any
+//! mount or process that uses it is blocking the group. Once it is no longer there, another user
+//! has the disk and is left alone.
 
 use super::super::note::Note;
 use super::super::{Outcome, Place, Trouble};
@@ -34,23 +37,26 @@ use std::path::Path;
 use std::thread::{self, sleep};
 use std::time::Duration;
 
-/// From one try to unmount to the next.
+/// Interval between unmount attempts.
 const AGAIN: Duration = Duration::from_millis(50);
 
-/// Whoever keeps it is named when an unmount has taken so long, and again each time. Then it is also looked for in new places.
+/// Interval at which a slow unmount reports the blocking processes and searches for new namespaces.
 const NAMED_AFTER: Duration = Duration::from_secs(1);
 
-/// What was killed and is still there after so long hangs in the kernel. Nobody can end it, so nobody waits for it.
+/// A killed process that still exists after this time is stuck in the kernel, and waiting for it is
+/// pointless.
 const KILLED_MAX: Duration = Duration::from_secs(5);
 
-/// What a dead worker has left is used by others of its group, which are ending as well. They have so long.
+/// How long the group's other resources, which are also stopping, may keep using a dead worker's
+/// mount.
 const LEAVE_MAX: Duration = Duration::from_secs(2);
 
-/// So long it is tried in all. What was killed by then hangs in the kernel.
+/// Total timeout of a forced unmount. Killed processes that remain by then are stuck in the kernel.
 const FORCE_MAX: Duration = Duration::from_secs(20);
 
-/// Unmounts it with everything written, however long somebody is in the way: whoever stops it has a time for that. It gives up when only
-/// dead processes are, which hang in the kernel: no time would be enough.
+/// Flushes and unmounts the file system, waiting for as long as it is busy; the caller enforces the
+/// stop timeout. Gives up if its only users are killed processes that are stuck in the kernel,
+/// because waiting would not help.
 pub(super) fn unmount(
     settings: &Settings,
     place: &Place,
@@ -78,15 +84,15 @@ pub(super) fn unmount(
     Ok(())
 }
 
-/// Writes what is in memory, as an unmount would. That may take all the time of the stop.
+/// Flushes cached writes, as an unmount would. This may use up the whole stop timeout.
 fn write_out(at: &Path) {
     if let Ok(file_system) = File::open(at) {
-        // What cannot be written now could not be when it is unmounted.
+        // An unmount could not write this data either.
         let _lost = syncfs(file_system);
     }
 }
 
-/// The same, and whoever is in the way for long is killed.
+/// Like `unmount`, but kills processes that keep the file system busy for too long.
 pub(super) fn unmount_by_force(settings: &Settings, place: &Place, note: &Note) -> Outcome {
     let mut leaving = Leaving::new(settings, place, note);
     let since = now();
@@ -108,13 +114,14 @@ struct Leaving<'a> {
     settings: &'a Settings,
     place: &'a Place,
     note: &'a Note,
-    /// Its number, from when it was seen in its own place.
+    /// The file system's device number, recorded when it was seen at its own mount point.
     file_system: Option<u64>,
-    /// The mounts that are still there: of it, and on it.
+    /// The IDs of the remaining mounts of, and on top of, the file system.
     left: BTreeSet<u64>,
-    /// A process of each other mount namespace that had it at the last look; none before that.
+    /// One process from each other mount namespace that had the file system at the last scan, or
+    /// `None` if a scan is due.
     namespaces: Option<Vec<u32>>,
-    /// Those that keep it as long as they live.
+    /// The entries of `namespaces` in which the mount is locked.
     locked: BTreeSet<u32>,
     /// Another resource of the group has the same file system.
     is_shared: bool,
@@ -134,7 +141,8 @@ impl<'a> Leaving<'a> {
         }
     }
 
-    /// Unmounts what nobody uses. Does nothing of it live any more? A mount that is gone does not prove that.
+    /// Unmounts all idle mounts, and returns whether the file system is fully released. The absence
+    /// of a mount does not prove that.
     fn is_gone(&mut self) -> Result<bool, Trouble> {
         let brought = Brought::of(self.place);
         let mut table = table()?;
@@ -147,7 +155,7 @@ impl<'a> Leaving<'a> {
             table = mount::table()?;
         }
         let disk = &self.settings.disk;
-        // A device that is gone has nobody.
+        // A device that is gone has no users.
         let claimed = disk.exists() && in_use::is_claimed(disk).map_err(|error| self.of(&error))?;
         if !claimed || brought.has_disk(&table, disk) || is_only_kept(disk) {
             return Ok(true);
@@ -161,7 +169,8 @@ impl<'a> Leaving<'a> {
         }
     }
 
-    /// Unmounts it in its own place, and everywhere else before.
+    /// Unmounts the file system everywhere, ending with its own mount point. Returns whether that
+    /// succeeded.
     fn leaves(&mut self, table: &Table, own: &Mount, brought: &Brought) -> Result<bool, Trouble> {
         let is_shared = self.is_shared;
         let all = table.with_all_on(|one| {
@@ -172,7 +181,7 @@ impl<'a> Leaving<'a> {
         let in_the_way = all.iter().filter(|mount| !is_theirs(mount));
         self.left = in_the_way.map(|mount| mount.id).collect();
         if self.left.len() < all.len() {
-            // Another resource unmounts itself what is its own.
+            // Wait for the other resource to remove its own mounts.
             return Ok(false);
         }
         if !is_shared && !self.leaves_others(own.file_system) && !self.retires(own) {
@@ -183,7 +192,7 @@ impl<'a> Leaving<'a> {
             match umount2(&mount.at, MntFlags::UMOUNT_NOFOLLOW) {
                 Ok(()) => {}
                 Err(Errno::EBUSY) => return Ok(false),
-                // It has gone with another one, or is hidden by one.
+                // The mount was removed together with another, or is hidden by one.
                 Err(Errno::EINVAL | Errno::ENOENT) if mount.id != own.id => {}
                 // A concurrent stop has unmounted it since the table was read.
                 Err(Errno::EINVAL | Errno::ENOENT)
@@ -200,7 +209,7 @@ impl<'a> Leaving<'a> {
         Ok(true)
     }
 
-    /// Unmounts it in other mount namespaces. Is it in none any more?
+    /// Unmounts the file system in other mount namespaces. Returns whether none has it any more.
     fn leaves_others(&mut self, file_system: u64) -> bool {
         let has_it = |process: &u32| {
             let table = Table::of(*process);
@@ -211,7 +220,7 @@ impl<'a> Leaving<'a> {
         let known: Vec<u32> = known.into_iter().filter(has_it).collect();
         self.locked.clear();
         for process in &known {
-            // A process that has ended meanwhile has none.
+            // The process may have exited in the meantime.
             let Ok(left) = unmount_in(*process, file_system) else {
                 continue;
             };
@@ -226,7 +235,8 @@ impl<'a> Leaving<'a> {
         left.is_empty()
     }
 
-    /// When nobody uses it, and only those have it still who cannot give it up, it takes no writes any more.
+    /// Makes the file system read-only if it is unused and only locked namespaces still have it.
+    /// Returns whether that succeeded.
     fn retires(&self, own: &Mount) -> bool {
         let known = self.namespaces.as_deref().unwrap_or_default();
         let has_it = |process: &&u32| {
@@ -239,7 +249,7 @@ impl<'a> Leaving<'a> {
             .iter()
             .filter(has_it)
             .all(|one| self.locked.contains(one));
-        // A program that serves it writes when it ends.
+        // A FUSE daemon would still write when it exits.
         if !is_locked || own.driver.starts_with("fuse") || !users(&self.left).is_empty() {
             return false;
         }
@@ -248,13 +258,13 @@ impl<'a> Leaving<'a> {
         own.is_read_only || mount_as(nothing, &own.at, nothing, read_only, nothing).is_ok()
     }
 
-    /// Do only processes use it that were killed, and have yet to end?
+    /// Returns whether all remaining users have been killed but have not exited yet.
     fn has_only_dead_users(&self) -> bool {
         let users = users(&self.left);
         !users.is_empty() && users.into_iter().all(is_killed)
     }
 
-    /// Ends whoever uses what is left.
+    /// Kills the users of the remaining mounts.
     fn kill(&self) {
         let mut found = users(&self.left);
         let is_there = table().map(|table| {
@@ -262,11 +272,11 @@ impl<'a> Leaving<'a> {
             own.is_some()
         });
         if is_there == Ok(false) && self.file_system.is_some() {
-            // What has files open in a mount that is in no table any more.
+            // Include processes with open files in a detached mount.
             found.extend(in_use::processes(&self.settings.disk));
         }
         for process in found {
-            // It may have ended by itself.
+            // The process may have exited already.
             let _gone = kill(process, Signal::SIGKILL);
         }
     }
@@ -294,7 +304,7 @@ impl<'a> Leaving<'a> {
     }
 }
 
-/// Has nobody this disk but namespaces that cannot give it up, where it takes no writes and nobody uses it?
+/// Returns whether the disk remains only in locked namespaces, read-only and unused.
 fn is_only_kept(disk: &Path) -> bool {
     let tables = other_namespaces(&pids()).into_iter().map(Table::of);
     let mounts = tables.flat_map(|table| table.iter().cloned().collect::<Vec<Mount>>());
@@ -306,19 +316,19 @@ fn is_only_kept(disk: &Path) -> bool {
     !kept.is_empty() && kept.iter().all(is_still) && users(&numbers).is_empty()
 }
 
-/// What another mount namespace has not given up.
+/// The mounts that could not be removed from another mount namespace.
 struct Left {
     mounts: Vec<u64>,
-    /// It belongs to users with fewer rights, and gives nothing up that it was made with.
+    /// Whether the namespace is unprivileged, so that its inherited mounts are locked.
     is_locked: bool,
 }
 
-/// Unmounts a file system, and what stands on it, in the mount namespace of this process.
+/// Unmounts a file system, and the mounts on top of it, in the mount namespace of `process`.
 fn unmount_in(process: u32, file_system: u64) -> io::Result<Left> {
     let namespace = File::open(format!("/proc/{process}/ns/mnt"))?;
-    // A thread of its own: it does not come back from there.
+    // Use a separate thread, because it never leaves that namespace.
     let unmounted = thread::spawn(move || {
-        // From there /proc need not be seen.
+        // /proc may not be visible in the other namespace.
         let own = File::open("/proc/thread-self")?;
         unshare(CloneFlags::CLONE_FS)?;
         setns(namespace, CloneFlags::CLONE_NEWNS)?;
@@ -338,7 +348,7 @@ fn unmount_in(process: u32, file_system: u64) -> io::Result<Left> {
         let left = table.with_all_on(|mount| mount.file_system == file_system);
         let left = Left {
             mounts: left.iter().map(|mount| mount.id).collect(),
-            // What had gone with another one is refused, too.
+            // EINVAL also occurs for a mount that was removed together with another.
             is_locked: refused && !left.is_empty(),
         };
         io::Result::Ok(left)

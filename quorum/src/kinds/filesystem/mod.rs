@@ -1,27 +1,28 @@
 //! `filesystem`: a file system on a shared disk, for one node at a time.
 //!
 //! ```text
-//!   start:  nobody here has the disk ─► fence it ─► (make it) ─► look at the fence ─► mount: the journal is replayed
-//!   stop:   unmount, with everything written ─► take the fence away
-//!   clear:  the same, and whoever is in the way is killed
+//!   start:  disk is unused here ─► fence ─► (format) ─► verify fence ─► mount, replay journal
+//!   stop:   flush and unmount ─► release the fence
+//!   clear:  the same, but kill processes that block the unmount
 //! ```
 //!
-//! | file | what it does |
+//! | file | purpose |
 //! |---|---|
 //! | `settings`, `options` | the parameters |
-//! | `guard` | who keeps every other node away from the disk |
-//! | `key`, `fence`, `opened` | a fence of the group's own: whose disk it is, and that it refuses everybody else |
-//! | `quorum_disk` | the room behind the log on the quorum disk |
-//! | `format`, `driver` | what is on it, making a file system where there is nothing, and what mounts it |
+//! | `guard` | how the disk is protected from other nodes |
+//! | `key`, `fence`, `opened` | the group's own fence: its key and its reservation |
+//! | `quorum_disk` | the space after the log on the quorum disk |
+//! | `format`, `driver` | detecting contents, formatting an empty disk, choosing a driver |
 //! | `mount` | mounting |
-//! | `leave`, `users` | unmounting, and who is in the way |
-//! | `brought` | which mounts of this host are the cluster's |
+//! | `unmount`, `users` | unmounting, and the processes that block it |
+//! | `managed` | which mounts of this host belong to the cluster |
 //!
 //! Invariants:
-//! * it is mounted only while the disk refuses every other node, unless people have said `fence=none`;
-//! * it is never unmounted lazily, and never where somebody else has mounted it;
-//! * a disk that somebody else uses on this host is not changed, and nobody who uses it is killed;
-//! * a disk with anything on it is never made anew.
+//! * the file system is mounted only while the disk rejects every other node, unless `fence=none`
+//!   is set;
+//! * it is never unmounted lazily, and never if something else mounted it;
+//! * a disk that something else uses on this host is not changed, and its users are not killed;
+//! * a disk with any content is never formatted.
 
 mod brought;
 mod driver;
@@ -52,26 +53,27 @@ use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
-/// What one command to the disk may take. Only the worker of this resource waits for it.
+/// Timeout of one disk command. Only this resource's worker waits for it.
 const COMMAND_MAX: Duration = Duration::from_secs(10);
-/// The same where a monitor waits.
+/// Timeout of one disk command for which the monitor waits.
 const COMMAND_OF_MONITOR_MAX: Duration = Duration::from_millis(800);
 
-/// Where the notes of file systems are.
+/// The directory for the notes about file systems.
 const FOLDER: &str = "mounts";
 
 struct FileSystem {
     place: Place,
     settings: Settings,
     note: Note,
-    /// What its kernel counted at the last look.
+    /// The kernel's error counters at the last check.
     errors: Vec<String>,
 }
 
-/// A file system by its parameters: `disk`, `at`, and where they are wanted `format`, `options` and `fence`.
+/// Creates a file system resource from the parameters `disk` and `at`, and optionally `format`,
+/// `options` and `fence`.
 ///
 /// # Errors
-/// What is wrong with the parameters.
+/// Fails if the parameters are invalid.
 pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     let settings = Settings::new(&place)?;
     let note = Note::of_one(FOLDER, &settings.at.to_string_lossy(), &place);
@@ -84,18 +86,18 @@ pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
 }
 
 impl FileSystem {
-    /// Who guards the disk, and the settings with its device.
+    /// Returns the disk's guard, and the settings with the device resolved.
     fn look_up(&self, command_max: Duration) -> Result<(Guard, Settings), Trouble> {
         let guard = Guard::new(&self.place, &self.settings, command_max)?;
         let mut settings = self.settings.clone();
         if let Guard::Owner(disk) = &guard {
-            // What is mounted can be unmounted when its device is gone.
+            // Unmounting must work even if the device is gone.
             settings.disk = disk.partition().unwrap_or_default();
         }
         Ok((guard, settings))
     }
 
-    /// Could this node mount it, as far as a look at the kernel's tables tells?
+    /// Checks, from the kernel's tables alone, that this node could mount the file system.
     fn is_usable(&self) -> Outcome {
         if let Some(format) = self.settings.format {
             format.is_usable()?;
@@ -115,7 +117,8 @@ impl FileSystem {
         }
     }
 
-    /// Does nobody else on this host have the disk? Another resource of the group may: it has brought it here for both.
+    /// Checks that nothing else on this host uses the disk. Other resources of the same group may
+    /// share it.
     fn is_free(&self, settings: &Settings) -> Outcome {
         if Brought::of(&self.place).has_disk(&mount::table()?, &settings.disk) {
             return Ok(());
@@ -128,9 +131,9 @@ impl FileSystem {
         self.note.put(stage, &brought::detail(mount, fence))
     }
 
-    /// Nothing of this resource is on the disk any more.
+    /// Releases the fence, unless another resource of the group needs it.
     fn give_back(&self, guard: &Guard) -> Outcome {
-        // Of two that stop side by side the last one finds no other.
+        // Update the note first, so that the last of two concurrent stops sees no other user.
         self.note.put(Stage::Looks, &brought::detail(None, None))?;
         let fence = self.settings.fence.as_deref();
         if fence.is_some_and(|fence| Brought::of(&self.place).needs_fence(fence)) {
@@ -139,10 +142,10 @@ impl FileSystem {
         guard.give_back()
     }
 
-    /// Mounts it, and notes which mount that is.
+    /// Mounts the file system, and records the mount ID in the note.
     fn mount(&self, settings: &Settings, say: &mut dyn FnMut(&str), guard: &Guard) -> Outcome {
         let driver = format::ready(&settings.disk, settings.format, say)?;
-        // That may have taken long.
+        // Formatting may have taken a long time.
         guard.look()?;
         self.is_free(settings)?;
         self.noted(Stage::Acts, None)?;
@@ -159,7 +162,7 @@ impl Kind for FileSystem {
     fn fits(&mut self) -> Outcome {
         let disk = &self.settings.disk;
         match self.settings.room {
-            // Its owner looks for the partition when it has the disk.
+            // The partition is looked up only once this node owns the disk.
             Room::QuorumDisk => QuorumDisk::find(COMMAND_MAX).map(drop),
             Room::Disk if disk.exists() => self.is_usable(),
             Room::Disk => Err(Trouble(format!(
@@ -187,14 +190,15 @@ impl Kind for FileSystem {
                 )));
             }
         }
-        // Two resources could find the same disk empty, and each make a file system there.
+        // Otherwise two resources could both find the disk empty and format it.
         let _alone = alone_with(&settings)?;
         self.is_free(&settings)?;
-        // What fails from here on is cleared.
+        // From here on, `clear` cleans up after a failure.
         self.noted(Stage::Looks, None)?;
         guard.take(say)?;
         self.mount(&settings, say, &guard)?;
-        // Another file system of this group on the same disk may just have stopped, and not have seen this one.
+        // Another file system of this group on the same disk may just have stopped and released the
+        // fence without seeing this one.
         guard.look().or_else(|_| guard.take(say))
     }
 
@@ -203,7 +207,7 @@ impl Kind for FileSystem {
         let at = &settings.at;
         let at_name = at.display();
         let wants_writes = !settings.options.is_read_only();
-        // An error may be the first sign of more: of a disk that knows this node no more, say.
+        // A new I/O error may indicate a larger problem, such as a lost registration.
         let errors = mount::errors(&settings.disk);
         let thorough = thorough || errors != self.errors;
         let read_only = || {
@@ -221,12 +225,12 @@ impl Kind for FileSystem {
         if !thorough {
             return Ok(());
         }
-        // Before anything is written.
+        // Check the fence before writing anything.
         guard.keep()?;
         if wants_writes && !mount::takes_writes(at) {
             return read_only();
         }
-        // Some disks refuse a part of what this look has asked them.
+        // Reread the counters, because some disks reject some of this check's commands.
         self.errors = mount::errors(&settings.disk);
         let mut entries =
             fs::read_dir(at).map_err(|error| Trouble(format!("{at_name}: {error}")))?;
@@ -247,7 +251,7 @@ impl Kind for FileSystem {
         Ok(())
     }
 
-    /// What stood still may have lost the disk meanwhile.
+    /// Verifies the fence, since the disk may have been lost while the group was frozen.
     fn restore(&mut self) -> Outcome {
         Guard::new(&self.place, &self.settings, COMMAND_OF_MONITOR_MAX)?.look()
     }
@@ -260,14 +264,15 @@ impl Kind for FileSystem {
         if stage != Stage::Looks {
             leave::unmount_by_force(&settings, &self.place, &self.note)?;
         }
-        // What is left on the disk is no harm: the next assignment takes it away.
+        // A leftover reservation is harmless, because the next assignment removes it.
         let _left_to_the_next = self.give_back(&guard);
         self.note.remove();
         Ok(())
     }
 }
 
-/// Waits until no other start on this host has the device, and keeps others waiting as long as the file lives.
+/// Locks the device against other starts on this host until the returned file is dropped. Blocks
+/// while another start holds the lock.
 fn alone_with(settings: &Settings) -> Result<File, Trouble> {
     let disk = &settings.disk;
     let of = |error| Trouble(format!("{}: {error}", disk.display()));

@@ -1,4 +1,4 @@
-//! Mounting a file system where nobody else has it.
+//! Mounts a file system whose device is otherwise unused.
 
 use super::super::errand::{Errand, Heard};
 use super::super::note::Note;
@@ -14,27 +14,27 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// So many looks at a device that is in use: what has just ended may still be closing its files.
+/// Number of checks of a busy device, since an exiting process may still be closing its files.
 const LOOKS: u32 = 20;
 
-/// Whoever starts the file system has a time for that.
+/// Effectively unlimited: the caller enforces the start timeout.
 const MOUNT_MAX: Duration = Duration::from_hours(24);
 
-/// What is where the file system should be.
+/// What is mounted at the mount point.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum State {
     Mounted(Mount),
-    /// Another one, from there.
+    /// A different file system, with its source.
     Another(String),
     Nothing,
 }
 
-/// The kernel's table.
+/// Reads this process's mount table.
 pub(super) fn table() -> Result<Table, Trouble> {
     Table::own().map_err(|error| Trouble(format!("/proc/self/mountinfo: {error}")))
 }
 
-/// What is seen in its place.
+/// Returns what is visible at the mount point.
 pub(super) fn state(table: &Table, settings: &Settings, note: &Note) -> State {
     match table.at(&resolved(&settings.at)) {
         None => State::Nothing,
@@ -43,7 +43,7 @@ pub(super) fn state(table: &Table, settings: &Settings, note: &Note) -> State {
     }
 }
 
-/// The same, also when another file system hides it.
+/// Finds our mount at the mount point, even if another file system hides it.
 pub(super) fn below_all<'a>(
     table: &'a Table,
     settings: &Settings,
@@ -54,7 +54,8 @@ pub(super) fn below_all<'a>(
     there.find(|mount| is_ours(mount, settings, note))
 }
 
-/// Is a mount in its place that of this disk? The device may be gone, and its file system be here still.
+/// Returns whether `found` is a mount of our disk. Falls back to the note, because a mount can
+/// outlive its device.
 fn is_ours(found: &Mount, settings: &Settings, note: &Note) -> bool {
     let is_noted = || {
         let detail = note.detail();
@@ -64,7 +65,8 @@ fn is_ours(found: &Mount, settings: &Settings, note: &Note) -> bool {
     found.is_of(&settings.disk).unwrap_or_else(is_noted)
 }
 
-/// The directory as the kernel's table has it. The last part is not followed: it may be a file system that hangs.
+/// Resolves a path to its form in the mount table. The last component is not followed, because it
+/// may be a hung file system.
 pub(super) fn resolved(at: &Path) -> PathBuf {
     let parent = at.parent().and_then(|parent| parent.canonicalize().ok());
     match (parent, at.file_name()) {
@@ -73,25 +75,26 @@ pub(super) fn resolved(at: &Path) -> PathBuf {
     }
 }
 
-/// Older kernels show a file system as writable that has met an error and refuses all writes. So it is asked for a file without
-/// a name, which leaves no trace.
+/// Tests for writability by creating an unnamed file, which leaves no trace. Older kernels still
+/// list a file system as writable when it rejects all writes after an error.
 pub(super) fn takes_writes(at: &Path) -> bool {
     let mut nameless = fs::OpenOptions::new();
     nameless.write(true).custom_flags(libc::O_TMPFILE);
     let refused = nameless.open(at).err().and_then(|why| why.raw_os_error());
-    // It may be full, or have no such files.
+    // Other errors do not count: the file system may be full, or lack `O_TMPFILE`.
     let refused = refused.map(Errno::from_raw);
     !matches!(refused, Some(Errno::EROFS | Errno::EIO | Errno::EUCLEAN))
 }
 
-/// What the kernel has counted of errors on this device and the disks below it. A change is a reason to ask for more.
+/// Returns the kernel's error counters for the device and its underlying disks. A change triggers a
+/// thorough check.
 pub(super) fn errors(disk: &Path) -> Vec<String> {
     let node = disk.canonicalize().unwrap_or_default();
     let name = node.file_name().unwrap_or_default();
     let block = Path::new("/sys/class/block").join(name);
     let below = fs::read_dir(block.join("slaves")).into_iter().flatten();
     let below = below.flatten().map(|entry| entry.path());
-    // A partition's folder is in that of its disk.
+    // A partition's directory is inside that of its disk.
     let disks = below.chain([block.clone(), block.join("..")]);
     let counts = disks.map(|disk| disk.join("device/ioerr_cnt"));
     let of_ext4 = Path::new("/sys/fs/ext4").join(name).join("errors_count");
@@ -99,7 +102,7 @@ pub(super) fn errors(disk: &Path) -> Vec<String> {
     counts.flatten().collect()
 }
 
-/// Is the device free to be mounted? Nothing on this host has claimed it, in whatever mount namespace.
+/// Checks that nothing on this host has claimed the device, in any mount namespace.
 pub(super) fn free(disk: &Path) -> Outcome {
     match in_use::claimed(disk, LOOKS) {
         Ok(None) => Ok(()),
@@ -108,7 +111,8 @@ pub(super) fn free(disk: &Path) -> Outcome {
     }
 }
 
-/// Mounts it, with all that mount(8) understands. That replays the journal.
+/// Mounts the file system with mount(8), so that all its options work. Mounting replays the
+/// journal.
 pub(super) fn mount(settings: &Settings, driver: Driver, place: &Place) -> Outcome {
     let (disk, at) = (&settings.disk, &settings.at);
     let at_name = at.display();
@@ -121,7 +125,7 @@ pub(super) fn mount(settings: &Settings, driver: Driver, place: &Place) -> Outco
     let options = settings.options.text();
     let mut words = vec!["-t".as_ref(), driver.name.as_ref()];
     if !settings.options.is_read_only() {
-        // Else a disk that refuses writes would be mounted all the same.
+        // Otherwise a write-protected disk would be mounted read-only instead of failing.
         words.push("-w".as_ref());
     }
     if !options.is_empty() {
@@ -144,7 +148,7 @@ pub(super) fn mount(settings: &Settings, driver: Driver, place: &Place) -> Outco
     )))
 }
 
-/// Runs a program that is not heard of when it does what it should. What it says of a failure.
+/// Runs a program that prints nothing on success. Returns its error message on failure.
 fn run(program: &str, words: &[&OsStr], place: &Place) -> Result<(), String> {
     let mut errand = Errand::new(program.as_ref(), place, MOUNT_MAX);
     errand.command().args(words);
@@ -154,7 +158,7 @@ fn run(program: &str, words: &[&OsStr], place: &Place) -> Result<(), String> {
     }
     let mut lines = ended.errors.lines().map(str::trim);
     let said = lines.find(|line| !line.is_empty());
-    // As "mount: /srv/web: wrong fs type, bad option, …".
+    // For example "mount: /srv/web: wrong fs type, bad option, …".
     let said = said.map(|line| line.rsplit_once(": ").map_or(line, |(_, why)| why));
     let said = said.map(|line| line.trim_end_matches('.').to_owned());
     Err(said.unwrap_or_else(|| format!("{program} ended with status {}", ended.status)))

@@ -1,4 +1,4 @@
-//! An open disk, asked by one path after the other until one answers.
+//! An open disk that fails over between its paths.
 
 use super::super::Trouble;
 use scsi::disk::{Disk, OpenError, Options};
@@ -9,7 +9,7 @@ use scsi::reservation::{
 use scsi::wire::transport_id::TransportId;
 use std::time::Duration;
 
-/// An open disk, and the path that answered last.
+/// An open disk and the path currently in use.
 pub(super) struct Opened {
     pub(super) disk: Disk,
     at: usize,
@@ -17,7 +17,8 @@ pub(super) struct Opened {
 }
 
 impl Opened {
-    /// The disk of this name, or that which this partition is a part of. Each command may take so long.
+    /// Opens the disk `name`, or its parent if it is a partition. `timeout` applies to each
+    /// command.
     pub(super) fn open(name: &str, bound: Duration) -> Result<Self, Trouble> {
         let options = Options {
             bound,
@@ -49,7 +50,8 @@ impl Opened {
         Ok(Self { disk, at: 0, bound })
     }
 
-    /// Sends a change by one path. The next look tells what came of it, by another path if this one has not answered.
+    /// Sends a command on the current path. If it fails, the next command, which reads the result,
+    /// uses another path.
     pub(super) fn send(&mut self, verb: &Verb) -> Answer {
         let count = self.disk.paths.len();
         let path = &mut self.disk.paths[self.at % count];
@@ -60,7 +62,7 @@ impl Opened {
         answer
     }
 
-    /// Asks by each path until one answers.
+    /// Tries a query on each path until one responds.
     fn ask(&mut self, verb: &Verb) -> Result<Reply, Trouble> {
         let mut answer = self.send(verb);
         for _ in 1..self.disk.paths.len() {
@@ -101,7 +103,7 @@ impl Opened {
         Ok(can)
     }
 
-    /// Whether it has persistent reservations. A disk that does not answer is an error.
+    /// Returns whether the disk has persistent reservations. Fails if it does not respond.
     pub(super) fn has_reservations(&mut self) -> Result<bool, Trouble> {
         let answer = self.send(&Verb::ReadCapabilities);
         let says_no = matches!(&answer, Answer::Done(Reply::Capabilities(can)) if can.persistent == Support::No);
@@ -116,7 +118,8 @@ impl Opened {
     }
 
     pub(super) fn unregister(&mut self, key: Key) {
-        // The bit counts for the other registrants too. A disk without APTPL refuses it.
+        // The APTPL bit also applies to the other registrants, but a disk without support rejects
+        // it.
         let lacks_aptpl = (self.capabilities()).is_ok_and(|can| can.aptpl_capable == Support::No);
         let verb = Verb::Register {
             existing: Some(key),
@@ -127,14 +130,14 @@ impl Opened {
             },
         };
         for path in &mut self.disk.paths {
-            // The next look tells what is left.
+            // The next read shows what is left.
             let _looked_at = path.reservations.perform(&verb, self.bound);
         }
     }
 }
 
-/// Is this registration that of a path's initiator port? Through which target port it came does not matter. The kernel's own target
-/// leaves the session of an initiator out: then its name is compared.
+/// Returns whether two nexuses have the same initiator port, ignoring the target port. The Linux
+/// target omits the session ID, in which case only the names are compared.
 pub(super) fn is_same_port(own: &NexusId, theirs: &NexusId) -> bool {
     match (own, theirs) {
         (
@@ -159,7 +162,7 @@ pub(super) fn is_same_port(own: &NexusId, theirs: &NexusId) -> bool {
     }
 }
 
-/// What there is to do about a disk that cannot refuse a node.
+/// Returns the error, with advice, for a disk that cannot be fenced.
 pub(super) fn unfenced(why: &dyn std::fmt::Display) -> Trouble {
     Trouble(format!(
         "{why}: nothing would keep a node that has lost the group from writing to it. fence=none does without, at that price"

@@ -1,12 +1,12 @@
-//! How a file system is mounted: the options of mount(8), which carries them out.
+//! Mount options, which are passed on to mount(8).
 
 use super::super::Trouble;
 
-/// The options, as people have typed them.
+/// The mount options as the operator typed them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct MountOptions(Vec<String>);
 
-/// What cannot be meant for a shared file system, and why.
+/// Options that are invalid for a shared file system, with the reasons.
 const REFUSED: [(&[&str], &str); 3] = [
     (
         &["noload", "norecovery"],
@@ -23,7 +23,7 @@ const REFUSED: [(&[&str], &str); 3] = [
 ];
 
 impl MountOptions {
-    /// Those of mount(8), separated by commas.
+    /// Parses comma-separated mount(8) options.
     pub(super) fn parse(text: &str) -> Result<Self, Trouble> {
         let options = parted(text);
         for option in &options {
@@ -43,13 +43,13 @@ impl MountOptions {
         last.is_some_and(|option| option == "ro")
     }
 
-    /// As mount(8) takes them.
+    /// Formats the options for mount(8).
     pub(super) fn text(&self) -> String {
         self.0.join(",")
     }
 }
 
-/// At commas that are not in quotes, as mount(8) does.
+/// Splits at commas outside quotes, as mount(8) does.
 fn parted(text: &str) -> Vec<String> {
     let mut is_quoted = false;
     let is_end = |c: char| {

@@ -1,5 +1,6 @@
-//! `disk=quorum`: the room behind the log on the quorum disk. The disk refuses everybody but its owner, and the group runs where that
-//! is. So nothing is reserved here; it is only looked whether this node has it.
+//! `disk=quorum`: the space after the log on the quorum disk. The disk already rejects all nodes
+//! but its owner, and the group runs on the owner. This module therefore reserves nothing, and only
+//! checks that this node holds the disk.
 
 use super::super::{Outcome, Trouble};
 use super::opened::{Opened, is_same_port};
@@ -17,7 +18,7 @@ pub(super) struct QuorumDisk {
 }
 
 impl QuorumDisk {
-    /// Each command may take so long.
+    /// Looks up the quorum disk. `timeout` applies to each command.
     pub(super) fn find(bound: Duration) -> Result<Self, Trouble> {
         let name = crate::host::host_files()
             .map_or_else(Places::of_host, |folder| Places::under(&folder))
@@ -32,7 +33,7 @@ impl QuorumDisk {
         Ok(Self { name, bound })
     }
 
-    /// The partition behind the log.
+    /// Returns the partition after the log.
     pub(super) fn partition(&self) -> Result<PathBuf, Trouble> {
         let disk = Path::new(&self.name);
         let found = partitions::rest_of(disk);
@@ -46,14 +47,14 @@ impl QuorumDisk {
         })
     }
 
-    /// Does this node hold it?
+    /// Checks that this node holds the disk.
     pub(super) fn look(&self) -> Outcome {
         let mut opened = Opened::open(&self.name, self.bound)?;
         let state = opened.state()?;
         self.is_ours(&opened.disk.paths, &state)
     }
 
-    /// The same for a disk that may be silent for a while.
+    /// Like `verify`, but succeeds if the disk does not respond.
     pub(super) fn look_if_it_answers(&self) -> Outcome {
         let Ok(mut opened) = Opened::open(&self.name, self.bound) else {
             return Ok(());
@@ -70,7 +71,8 @@ impl QuorumDisk {
             .filter(|entry| Some(entry.key) == holder);
         let ours = |theirs: &Option<NexusId>| {
             let own = paths.iter().map(|path| path.nexus.as_ref());
-            // Some ways do not tell: then it is taken for ours, as the cluster does.
+            // If the transport does not report the nexus, assume that it is ours, as the cluster
+            // does.
             own.into_iter().any(|own| {
                 let both = own.zip(theirs.as_ref());
                 both.is_none_or(|(own, theirs)| is_same_port(own, theirs))

@@ -1,4 +1,5 @@
-//! The fence of a file system, for other types whose disks one assignment writes at a time.
+//! Makes the file system fence available to other resource types whose disks have one writer at a
+//! time.
 
 use super::super::{Outcome, Place, Trouble};
 use super::fence::Fence;
@@ -10,11 +11,11 @@ use std::time::Duration;
 /// What a reservation of a block device would cover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::kinds) enum Support {
-    /// The device.
+    /// The device itself.
     Disk,
-    /// The whole disk of which it is a partition.
+    /// The whole disk of which the device is a partition.
     Partition,
-    /// It cannot be reserved.
+    /// The device cannot be reserved.
     None,
 }
 
@@ -22,7 +23,7 @@ pub(in crate::kinds) enum Support {
 pub(in crate::kinds) struct Reserved(Fence);
 
 impl Reserved {
-    /// Each command to the disk may take `command_max`.
+    /// Creates the fence. `command_max` is the timeout of each disk command.
     pub(in crate::kinds) fn new(
         place: &Place,
         disk: &str,
@@ -36,7 +37,7 @@ impl Reserved {
         Ok(Self(Fence::new(disk.to_owned(), assignment, command_max)))
     }
 
-    /// Asks the device whether it can be reserved. A device that does not answer is an error.
+    /// Queries whether the device can be reserved. Fails if it does not respond.
     pub(in crate::kinds) fn support(device: &str, bound: Duration) -> Result<Support, Trouble> {
         let options = Options {
             bound,
@@ -62,12 +63,12 @@ impl Reserved {
         self.0.take(say)
     }
 
-    /// Checks that it is still ours, if it answers, and registers new paths.
+    /// Checks that we still hold the disk, if it responds, and registers new paths.
     pub(in crate::kinds) fn keep(&self) -> Outcome {
         self.0.keep()
     }
 
-    /// Checks that it is still ours, and changes nothing.
+    /// Checks that we still hold the disk, without changing anything.
     pub(in crate::kinds) fn look(&self) -> Outcome {
         self.0.look()
     }

@@ -1,4 +1,4 @@
-//! What people say about a file system, judged without a look at the host.
+//! The parameters of a file system, validated without inspecting the host.
 
 use super::super::{Place, Trouble};
 use super::format::Format;
@@ -6,25 +6,25 @@ use super::options::MountOptions;
 use quorum_core::views::Resource;
 use std::path::{Component, Path, PathBuf};
 
-/// The parameters, checked.
+/// The validated parameters.
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
     pub(super) room: Room,
-    /// The device, as people name it. That of the quorum disk is found when it is needed.
+    /// The device as the operator named it. On the quorum disk it is looked up on demand.
     pub(super) disk: PathBuf,
     pub(super) at: PathBuf,
     pub(super) format: Option<Format>,
     pub(super) options: MountOptions,
-    /// The disk that is fenced; none: nothing is.
+    /// The disk to fence, or `None` for no fencing.
     pub(super) fence: Option<String>,
 }
 
-/// Where the file system has its room.
+/// Where the file system is stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Room {
     /// On a disk or partition of its own.
     Disk,
-    /// Behind the log on the quorum disk.
+    /// After the log on the quorum disk.
     QuorumDisk,
 }
 
@@ -87,7 +87,7 @@ fn wrong<T>(why: &str) -> Result<T, Trouble> {
     Err(Trouble(why.to_owned()))
 }
 
-/// Names that a kernel gives in the order in which it finds disks.
+/// Prefixes of device names that depend on the order in which the kernel finds disks.
 const PASSING_NAMES: [&str; 6] = ["sd", "vd", "xvd", "hd", "nvme", "dm-"];
 
 fn check_disk(disk: &str) -> Result<PathBuf, Trouble> {
@@ -115,7 +115,7 @@ fn check_directory(at: &str) -> Result<PathBuf, Trouble> {
             "{at:?} is no place for a file system: say a directory from the root on, as at=/srv/web"
         ));
     }
-    // Without doubled slashes, as the kernel shows it.
+    // Remove duplicate slashes, to match the mount table.
     Ok(path.components().collect())
 }
 

@@ -1,4 +1,4 @@
-//! Who uses a mount: not only its file system, which can be mounted in other places as well.
+//! Finds the processes that use a specific mount, rather than any mount of its file system.
 
 use crate::block::in_use::pids;
 use nix::sys::signal::Signal;
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fs::{read_dir, read_to_string};
 use std::path::{Path, PathBuf};
 
-/// Whoever has something open in one of these mounts, but this process and the first.
+/// Returns the processes with open files in `mounts`, except this process and PID 1.
 pub(super) fn users(mounts: &BTreeSet<u64>) -> Vec<Pid> {
     let uses = |process: &u32| {
         let process = Path::new("/proc").join(process.to_string());
@@ -20,7 +20,8 @@ pub(super) fn users(mounts: &BTreeSet<u64>) -> Vec<Pid> {
     found(uses)
 }
 
-/// Was this process killed, though it is still there? A thread that hangs in the kernel has yet to take the signal.
+/// Returns whether the process has SIGKILL pending, as happens when a thread is stuck in the
+/// kernel.
 pub(super) fn is_killed(process: Pid) -> bool {
     let threads = Path::new("/proc").join(process.to_string()).join("task");
     let mut threads = read_dir(threads).into_iter().flatten().flatten();
@@ -30,7 +31,8 @@ pub(super) fn is_killed(process: Pid) -> bool {
     })
 }
 
-/// By the `status` of a thread, where the signals that it has yet to take are bits: the first one stands for signal 1.
+/// Returns whether a thread's `status` file shows a pending SIGKILL. The lowest bit of each mask is
+/// signal 1.
 fn awaits_kill(status: &str) -> bool {
     let kill = 1_u64 << (Signal::SIGKILL as u32 - 1);
     let pending = status.lines().filter_map(|line| {
@@ -56,7 +58,8 @@ fn links_in(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     entries.map(|entry| entry.path())
 }
 
-/// The number of the mount that a link of `/proc` leads to. A server that is gone is not asked.
+/// Returns the ID of the mount that a `/proc` link points into, without contacting a file server
+/// that may be down.
 fn mount_of(link: &Path) -> Option<u64> {
     let found = statx(CWD, link, AtFlags::STATX_DONT_SYNC, StatxFlags::MNT_ID).ok()?;
     let is_told = found.stx_mask & StatxFlags::MNT_ID.bits() != 0;

@@ -1,10 +1,11 @@
 //! The standby part of a mirror.
 //!
-//! | durable note | meaning |
-//! |---|---|
-//! | `failed` | the disk has reported an error, so it may lack writes that DRBD's metadata does not show |
-//! | `seed` | this node has made the first metadata, and the group has not run on it yet |
-//! | `filled` | the mirror was created again from the other node's data, and this volume has followed it |
+//! It keeps these durable notes:
+//! * `failed`: the disk has reported an error, so it may lack writes without DRBD's metadata
+//!   showing it;
+//! * `seed`: this node created the initial metadata, and the group has not run on it yet;
+//! * `filled`: the mirror was recreated from the other node's data, and this volume has followed
+//!   that node.
 
 use super::device::Device;
 use super::settings::Settings;
@@ -23,7 +24,7 @@ use std::time::{Duration, Instant};
 
 /// A primary that DRBD has disconnected tries again after this time.
 const CONNECT_AGAIN: Duration = Duration::from_secs(1);
-/// `fence-peer` ends within this time of its answer, unless somebody has killed it.
+/// `fence-peer` exits within this time of getting its reply, unless it was killed.
 const RESUMED_WITHIN: Duration = Duration::from_secs(10);
 /// Writes that are suspended for this long make the group unhealthy.
 const SUSPENDED_MAX: Duration = Duration::from_secs(3);
@@ -31,7 +32,7 @@ const SUSPENDED_MAX: Duration = Duration::from_secs(3);
 const DISK_STALL_MAX: Duration = Duration::from_secs(15);
 /// The generations and the size of the volume are read at least this often.
 const READ_EVERY: Duration = Duration::from_secs(5);
-/// The link of a peer that is no node of the group any more.
+/// The link name for a peer that is no longer a node of the group.
 const FORMER_PEER: &str = "its former peer";
 
 pub(in crate::kinds) fn standby(place: Place, notes: PathBuf) -> Result<Box<dyn Standby>, Trouble> {
@@ -59,18 +60,18 @@ struct MirrorCopy {
     seed: PathBuf,
     filled: PathBuf,
     resource: String,
-    /// When the generations and the size of the volume were read, and in which state.
+    /// The cached generations and volume size, with the time and state of that read.
     read: Option<(Instant, State, Vec<u64>, Option<u64>)>,
-    /// The smaller of the two volumes when the device last took up their room.
+    /// The size of the smaller volume at the last resize, in bytes.
     resized_to: Option<u64>,
     /// A resize waits for pending writes. Those may wait for this copy to answer `fence-peer`, so
     /// the resize has its own thread.
     resizing: Option<JoinHandle<Outcome>>,
     /// The latest [`State::disk_progress`], and when it was first seen.
     disk_progress: Option<(u64, Instant)>,
-    /// The size of the device at the last look.
+    /// The size of the device at the last check, in KiB.
     kib: Option<u64>,
-    /// The metadata was sought at the earlier end of the volume.
+    /// Whether we have searched for the metadata at the volume's previous end.
     has_searched: bool,
     waits_since: Option<Instant>,
     connected_at: Option<Instant>,
@@ -82,7 +83,7 @@ impl MirrorCopy {
         peer.address(self.device.settings.network)
     }
 
-    /// The node that the connection leads to.
+    /// Returns the peer of the DRBD connection.
     fn linked<'a>(&self, site: &'a Site) -> Option<&'a Peer> {
         let is_it = |peer: &&Peer| {
             self.address(peer)
@@ -95,7 +96,8 @@ impl MirrorCopy {
         self.device.up(self.address(&site.me)?, &self.failed)
     }
 
-    /// Attaches a volume that has metadata, because only then DRBD says what it holds.
+    /// Attaches the volume if it has metadata, because DRBD reports only on attached volumes.
+    /// Returns the state.
     fn attached(&mut self, site: &Site) -> Result<State, Trouble> {
         let Settings { minor, volume, .. } = &self.device.settings;
         if state::of(*minor)?.is_some() && !self.device.is_ours() {
@@ -117,7 +119,7 @@ impl MirrorCopy {
         }
         if volume::content(volume)? == Content::Mirror {
             self.has_searched = false;
-            // A primary that was ended has left a device without a disk.
+            // A primary that was forcibly stopped leaves a diskless device.
             self.device.down()?;
             self.up(site)?;
             return self.device.state();
@@ -125,14 +127,14 @@ impl MirrorCopy {
         Ok(state)
     }
 
-    /// Whether the volume has old data, which an operator has given up for the other node's.
+    /// Returns whether the operator has discarded this volume's data in favour of the other node's.
     fn is_superseded(&self, site: &Site) -> bool {
         let from = self.device.settings.from.as_ref();
         from.is_some_and(|from| *from != site.me.name) && !self.filled.exists()
     }
 
-    /// Writes new metadata, by which the volume holds nothing. Only the volume of a mirror that
-    /// `is_given_up` may have any content.
+    /// Writes new metadata that marks the volume as empty. The volume must have no content, unless
+    /// it holds a mirror and `is_given_up` is set.
     fn empty(&self, is_given_up: bool) -> Outcome {
         self.device.down()?;
         let volume = &self.device.settings.volume;
@@ -154,7 +156,7 @@ impl MirrorCopy {
         self.up(site)
     }
 
-    /// The generations and the size of the volume, which are read again when they may have changed.
+    /// Returns the generations and the volume size, rereading them if they may have changed.
     fn read(&mut self, state: State) -> Result<(Vec<u64>, Option<u64>), Trouble> {
         let state = State {
             out_of_sync_kib: 0,
@@ -174,7 +176,7 @@ impl MirrorCopy {
         Ok((generations.clone(), *bytes))
     }
 
-    /// Other calls of `drbdsetup` would wait for the resize.
+    /// Returns whether a resize is running, which would block other calls of `drbdsetup`.
     fn is_resizing(&self) -> bool {
         self.resizing.as_ref().is_some_and(|one| !one.is_finished())
     }
@@ -205,7 +207,7 @@ impl MirrorCopy {
         }
     }
 
-    /// The device grows when both volumes have.
+    /// Grows the device once both volumes have grown.
     fn grow(&mut self, site: &Site, state: &State) -> Outcome {
         if self.is_resizing() {
             return Ok(());
@@ -265,7 +267,8 @@ impl Standby for MirrorCopy {
             (false, false) => Stand::Apart,
         };
         let mut sight = Sight::new(data, stand);
-        // A promotion whose connection has broken since its entry waits for another entry.
+        // If the connection broke after a promotion's log entry, the promotion waits for another
+        // entry.
         let is_held = self.device.is_leading() && !self.device.is_alone() && !state.is_in_sync;
         if state.is_primary || is_held && site.holder.as_ref() == Some(&site.me.name) {
             sight.stand = Stand::Primary;
@@ -314,7 +317,7 @@ impl Standby for MirrorCopy {
         Ok(())
     }
 
-    /// The volume is empty, so whatever it holds is as good as any other first content.
+    /// Creates the mirror. The volume is unused, so its current bytes serve as the initial content.
     fn create(&mut self, site: &Site, progress: &mut Progress<'_>) -> Outcome {
         progress("creates the mirror", None)?;
         if !self.seed.exists() {

@@ -1,11 +1,11 @@
 //! One DRBD device: the calls of its tools, and the handlers that the kernel calls.
 //!
-//! | file in the resource's folder | meaning |
-//! |---|---|
-//! | `drbd.conf` | the device is the cluster's; the kernel's calls of `drbdadm` find the handlers here |
-//! | `leads` | this node may be primary, so `fence-peer` waits for an answer |
-//! | `alone` | the answer: the record does not name the peer |
-//! | `link` | the two addresses of the connection |
+//! The resource's directory holds these files:
+//! * `drbd.conf`: marks the device as the cluster's, and has the handlers for the kernel's calls of
+//!   `drbdadm`;
+//! * `leads`: this node may be primary, so `fence-peer` waits for a reply;
+//! * `alone`: that reply, which means that the record does not name the peer;
+//! * `link`: the two addresses of the connection.
 
 use super::settings::{Settings, is_plain};
 use super::state::{self, Disk, State};
@@ -25,7 +25,7 @@ const DISK_OPTIONS: [&str; 4] = [
     "--c-fill-target=2048",
     "--c-min-rate=8192",
 ];
-/// The cluster notices a dead node sooner than these times. They are for a cut link between live nodes.
+/// These timeouts cover a cut link between live nodes. The cluster detects a dead node sooner.
 const NET_OPTIONS: [&str; 5] = [
     "--protocol=C",
     "--timeout=25",
@@ -53,12 +53,12 @@ impl Device {
         self.folder.join(name)
     }
 
-    /// Whether the cluster has configured this minor since the last boot.
+    /// Returns whether the cluster has configured this minor since the last boot.
     pub(super) fn is_ours(&self) -> bool {
         self.file("drbd.conf").exists()
     }
 
-    /// Its state; that of a device without a disk if it does not exist.
+    /// Returns the device's state. A missing device counts as diskless.
     pub(super) fn state(&self) -> Result<State, Trouble> {
         Ok(state::of(self.settings.minor)?.unwrap_or_default())
     }
@@ -106,7 +106,7 @@ impl Device {
         Ok(())
     }
 
-    /// Has DRBD remember where the metadata is, so that [`Self::find_metadata`] can.
+    /// Makes DRBD record the metadata's location for [`Self::find_metadata`].
     pub(super) fn note_size(&self) {
         let _has_no_folder_for_it = self.of_minor("check-resize", &[]);
     }
@@ -116,12 +116,13 @@ impl Device {
         let _has_none = self.meta(&["check-resize"]);
     }
 
-    /// Takes up the room that both volumes have now.
+    /// Grows the device to the space available on both volumes.
     pub(super) fn resize(&self) -> Outcome {
         self.of_minor("resize", &[]).inspect(|()| self.note_size())
     }
 
-    /// The generation identifiers of an attached device, the oldest first, without their role bits.
+    /// Returns the generation identifiers of an attached device, oldest first, without their role
+    /// bits.
     pub(super) fn generations(&self) -> Result<Vec<u64>, Trouble> {
         let minor = self.settings.minor.to_string();
         let text = tool::quick(tool::command("drbdsetup").args(["get-gi", &minor]))?;
@@ -141,8 +142,8 @@ impl Device {
             .map(|what| Path::new(REGISTRY).join(format!("drbd-{what}.conf")))
     }
 
-    /// `drbdadm` reads only the handlers here, but accepts no resource without two hosts. It recognises
-    /// this host by its address; the other address is never used.
+    /// `drbdadm` reads only the handlers here, but accepts no resource without two hosts. It
+    /// recognises this host by its address; the other address is never used.
     fn config(&self, me: IpAddr, failed: &Path) -> Result<String, Trouble> {
         let (folder, failed) = (self.folder.to_string_lossy(), failed.to_string_lossy());
         if !is_plain(&folder) || !is_plain(&failed) {
@@ -191,7 +192,7 @@ resource {name} {{
         format!("{family}:{}", SocketAddr::new(address, self.settings.port))
     }
 
-    /// Whether its last connection was made to this address.
+    /// Returns whether the last connection was made to `peer`.
     pub(super) fn is_linked_to(&self, peer: IpAddr) -> bool {
         let link = files::read(&self.file("link")).unwrap_or_default();
         link.split(' ').nth(1) == Some(&self.endpoint(peer))
@@ -225,7 +226,7 @@ resource {name} {{
             return Ok(());
         }
         let cut = self.setup(&["disconnect", me, peer, "--force"]);
-        // The connection may have ended by itself.
+        // The connection may have closed in the meantime.
         if self.state()?.has_network {
             cut
         } else {
@@ -233,7 +234,7 @@ resource {name} {{
         }
     }
 
-    /// Whether writes continue without the peer.
+    /// Returns whether writes continue without the peer.
     pub(super) fn is_alone(&self) -> bool {
         self.file("alone").exists()
     }
@@ -246,7 +247,7 @@ resource {name} {{
         }
     }
 
-    /// From now on `fence-peer` waits for an answer, instead of failing at once.
+    /// Makes `fence-peer` wait for a reply instead of failing at once.
     pub(super) fn lead(&self) -> Outcome {
         files::put(&self.file("leads"), "")
     }
@@ -255,7 +256,7 @@ resource {name} {{
         self.file("leads").exists()
     }
 
-    /// From now on `fence-peer` fails, so suspended writes stay suspended.
+    /// Makes `fence-peer` fail, so that suspended writes stay suspended.
     pub(super) fn resign(&self) -> Outcome {
         self.set_alone(false)?;
         files::remove(&self.file("leads"))
@@ -265,7 +266,7 @@ resource {name} {{
         self.of_minor("primary", is_forced.then_some("--force").as_slice())
     }
 
-    /// It fails while the device is open.
+    /// Makes the device secondary. Fails while it is open.
     pub(super) fn demote(&self) -> Outcome {
         if self.is_ours() && self.state()?.is_primary {
             self.of_minor("secondary", &[])?;
@@ -273,7 +274,7 @@ resource {name} {{
         self.resign()
     }
 
-    /// Makes further I/O of a disconnected primary fail, so that its users can end. DRBD reports
+    /// Makes further I/O of a disconnected primary fail, so that its users can exit. DRBD reports
     /// success for a suspended write that has already reached the local disk.
     pub(super) fn fail_io(&self) -> Outcome {
         if self.state()?.disk != Disk::Detached {
@@ -293,7 +294,7 @@ resource {name} {{
         Ok(())
     }
 
-    /// The size of the device.
+    /// Returns the size of the device in KiB.
     pub(super) fn kib(&self) -> Option<u64> {
         let path = format!("/sys/block/drbd{}/size", self.settings.minor);
         let sectors: u64 = files::read(Path::new(&path))?.trim().parse().ok()?;

@@ -9,8 +9,8 @@
 //! | `volume` | what is on a volume before a mirror is made there |
 //!
 //! Invariants:
-//! * a primary that loses its peer suspends its writes until the file `alone` exists, and the service
-//!   makes that file only after an entry without the peer;
+//! * a primary that loses its peer suspends its writes until the file `alone` exists, and the
+//!   service makes that file only after an entry without the peer;
 //! * two current copies stay connected over a move or a restart, and the entry of that start keeps
 //!   both;
 //! * `primary --force` is used only for a copy that an operator has chosen;
@@ -36,10 +36,10 @@ use std::time::{Duration, Instant};
 /// udev opens a device for a moment after each change.
 const CLOSED_WITHIN: Duration = Duration::from_secs(5);
 
-/// A mirror by its parameters.
+/// Creates a mirror resource from its parameters.
 ///
 /// # Errors
-/// What is wrong with the parameters.
+/// Fails if the parameters are invalid.
 pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     let settings = Settings::new(&place)?;
     Ok(Box::new(Mirror { place, settings }))

@@ -1,4 +1,4 @@
-//! The parameters of a mirror, checked without a look at the host.
+//! The parameters of a mirror, validated without inspecting the host.
 
 use crate::kinds::standby::{check_names, parameter};
 use crate::kinds::{Place, Trouble};
@@ -6,7 +6,7 @@ use quorum_core::views::{Prefix, check_name};
 use std::num::NonZeroU16;
 use std::path::PathBuf;
 
-/// Names that the kernel gives in the order in which it finds disks.
+/// Prefixes of device names that depend on the order in which the kernel finds disks.
 const PASSING_NAMES: [&str; 7] = ["sd", "vd", "xvd", "hd", "nvme", "dm-", "drbd"];
 /// The port of minor 0.
 const FIRST_PORT: u16 = 7700;
@@ -16,7 +16,7 @@ const MINOR_MAX: u16 = 9999;
 pub(super) struct Settings {
     /// The name of the DRBD resource.
     pub(super) name: String,
-    /// It was made by somebody else, and is taken over.
+    /// Whether an existing DRBD resource is being taken over.
     pub(super) is_adopted: bool,
     /// The node whose volume had the data when the mirror was created again.
     pub(super) from: Option<String>,
@@ -66,7 +66,8 @@ impl Settings {
     }
 }
 
-/// Whether a path needs no quoting, in DRBD's configuration or in the shell that runs its handlers.
+/// Returns whether a path needs no quoting, in DRBD's configuration or in the shell that runs its
+/// handlers.
 pub(super) fn is_plain(path: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/-_.:+".contains(c);
     path.chars().all(is_plain)

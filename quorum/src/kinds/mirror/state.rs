@@ -1,4 +1,5 @@
-//! The state of a DRBD device, from `/proc/drbd`. Reading it starts no process and never waits for I/O.
+//! The state of a DRBD device, from `/proc/drbd`. Reading it starts no process and never waits for
+//! I/O.
 
 use crate::kinds::Trouble;
 use crate::kinds::standby::{files, tool};
@@ -9,9 +10,9 @@ use std::path::Path;
 pub(super) enum Disk {
     #[default]
     Detached,
-    /// It is being detached.
+    /// The disk is being detached.
     Failing,
-    /// It is being attached, or is negotiating with its peer.
+    /// The disk is being attached, or is negotiating with its peer.
     Changing,
     Inconsistent,
     Outdated,
@@ -24,7 +25,7 @@ pub(super) struct State {
     pub(super) is_primary: bool,
     pub(super) is_peer_primary: bool,
     pub(super) disk: Disk,
-    /// It is connected, or tries to connect.
+    /// The device is connected or connecting.
     pub(super) has_network: bool,
     /// The peer is connected and has every write.
     pub(super) is_in_sync: bool,
@@ -35,7 +36,7 @@ pub(super) struct State {
     pub(super) disk_progress: Option<u64>,
 }
 
-/// The state of this minor, if it exists. It loads the module where that is missing.
+/// Returns the state of `minor`, if it exists. Loads the kernel module if necessary.
 pub(super) fn of(minor: u16) -> Result<Option<State>, Trouble> {
     let read = || files::read(Path::new("/proc/drbd"));
     let text = match read() {
@@ -49,7 +50,7 @@ pub(super) fn of(minor: u16) -> Result<Option<State>, Trouble> {
     parse(&text, minor)
 }
 
-/// What is wrong with the program that the kernel calls when a peer is lost.
+/// Returns the problem, if any, with the helper that the kernel calls when a peer is lost.
 pub(super) fn helper_fault() -> Option<String> {
     const PARAMETER: &str = "/sys/module/drbd/parameters/usermode_helper";
     let text = files::read(Path::new(PARAMETER))?;

@@ -15,7 +15,7 @@ use std::path::Path;
 
 /// DRBD's metadata begins at the last whole block of this size.
 const BLOCK: u64 = 4096;
-/// At this offset it has one of two numbers: after a clean detach, and otherwise.
+/// Offset of the magic number, which has one value after a clean detach and another otherwise.
 const MAGIC_AT: usize = 60;
 const MAGICS: [&[u8]; 2] = [b"\x83\x74\x02\x6b", b"\x83\x74\x02\x6c"];
 /// The metadata leaves no room on a smaller volume.
@@ -37,7 +37,7 @@ pub(super) fn content(volume: &Path) -> Result<Content, Trouble> {
 
 fn read(volume: &Path) -> io::Result<(Content, u64)> {
     let mut file = File::open(volume)?;
-    // DRBD writes past the page cache.
+    // DRBD's writes bypass the page cache.
     posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)?;
     let bytes = file.seek(SeekFrom::End(0))?;
     let mut part = |from, length| {
@@ -59,7 +59,7 @@ fn read(volume: &Path) -> io::Result<(Content, u64)> {
     Ok((Content::Other(found.join(" and ")), bytes))
 }
 
-/// The size of a volume.
+/// Returns the size of a volume in bytes.
 pub(super) fn bytes(volume: &Path) -> Option<u64> {
     File::open(volume).ok()?.seek(SeekFrom::End(0)).ok()
 }
@@ -87,7 +87,7 @@ pub(super) fn is_empty(volume: &Path) -> Outcome {
     }
 }
 
-/// Has this node the tools and the volume?
+/// Checks that this node has the DRBD tools and the volume.
 pub(super) fn is_usable(settings: &Settings) -> Outcome {
     let need = |file: &str| Need {
         file: file.to_owned(),
@@ -177,16 +177,16 @@ fn is_listened_on(port: u16) -> bool {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Existing {
-    /// The volume below it.
+    /// The backing volume.
     pub volume: String,
-    /// The number of its device.
+    /// The device's minor number.
     pub minor: u16,
 }
 
-/// Asks `drbdadm` about the resource of this name.
+/// Queries `drbdadm` about the resource `name`.
 ///
 /// # Errors
-/// When there is none, or it has several volumes or external metadata.
+/// Fails if the resource does not exist, or has several volumes or external metadata.
 pub fn existing(name: &str) -> Result<Existing, Trouble> {
     quorum_core::views::check_name(name)
         .map_err(|why| Trouble(format!("the name of the DRBD resource {why}")))?;

@@ -1,4 +1,4 @@
-//! One agent, and how it is asked.
+//! Invokes an OCF agent.
 
 use super::meta_data::{self, duration};
 use crate::kinds::description::Description;
@@ -12,16 +12,16 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// An action whose time nobody says may take so long, as with Pacemaker.
+/// Default timeout of an action, as in Pacemaker.
 pub(super) const TIME: Duration = Duration::from_secs(20);
 
-/// The version that Pacemaker 2.1 names. Agents compare it, to know what its tools can do.
+/// The feature set of Pacemaker 2.1. Agents check it to learn what Pacemaker's tools support.
 const FEATURE_SET: &str = "3.16.2";
 
-/// Where agents note what runs. Debian makes it at boot, by systemd.
+/// The state directory of agents. On Debian, systemd creates it at boot.
 const NOTES: &str = "/run/resource-agents";
 
-/// The longest description.
+/// Maximum size of an agent's metadata, in bytes.
 const META_DATA_MAX: usize = 1 << 20;
 
 /// An agent for one resource.
@@ -34,7 +34,8 @@ pub(super) struct Agent {
     description: Option<Description>,
 }
 
-/// What we understand ourselves among the parameters. No parameter of an agent has such a name: it could not be in an environment.
+/// The parameters that qctl interprets itself. Except for `promotable`, their names are not valid
+/// in an environment, so no agent can use them.
 #[derive(Default)]
 struct OwnParameters {
     is_promotable: bool,
@@ -42,7 +43,7 @@ struct OwnParameters {
     times: BTreeMap<String, Duration>,
 }
 
-/// What an agent answered to an action.
+/// The result of an agent's action.
 #[derive(Debug)]
 pub(super) struct Answer {
     action: &'static str,
@@ -89,19 +90,19 @@ impl Agent {
         self.own.is_promotable
     }
 
-    /// The parameter of this name, if this is the agent of that name among those of the resource-agents project.
+    /// Returns the parameter `name`, if this is the resource-agents project's agent called `agent`.
     pub(super) fn parameter_of(&self, agent: &str, name: &str) -> Option<&str> {
         let is_it = self.provider == "heartbeat" && self.name == agent;
         let value = self.place.parameters.get(name)?;
         is_it.then_some(value)
     }
 
-    /// Who would do the work outside of the group?
+    /// Detects whether the agent delegates its work to a daemon outside the group.
     pub(super) fn handed_on(&self) -> Option<HandedOn> {
         by_resource(&self.place.kind, &self.place.parameters)
     }
 
-    /// Is the agent here?
+    /// Checks that the agent is installed.
     pub(super) fn is_here(&self) -> Outcome {
         let program = self.program();
         if program.is_file() {
@@ -115,7 +116,7 @@ impl Agent {
         )))
     }
 
-    /// What it says of itself.
+    /// Returns the agent's metadata, which is cached.
     pub(super) fn description(&mut self) -> Result<&Description, Trouble> {
         let description = match self.description.take() {
             Some(known) => known,
@@ -124,7 +125,7 @@ impl Agent {
         Ok(self.description.insert(description))
     }
 
-    /// Holds the parameters against its description.
+    /// Validates the parameters against the agent's metadata.
     pub(super) fn check_parameters(&mut self) -> Outcome {
         let given = self.place.parameters.clone();
         let kind = self.place.kind.clone();
@@ -132,7 +133,7 @@ impl Agent {
         outcome.map_err(|Trouble(why)| Trouble(format!("{kind}: {why}")))
     }
 
-    /// Does this, and says how it went.
+    /// Runs an action and returns its result.
     pub(super) fn act(
         &mut self,
         action: &'static str,
@@ -141,7 +142,7 @@ impl Agent {
         self.ask(action, &[], say)
     }
 
-    /// Tells a standby which node has been promoted. An agent need not know this action.
+    /// Notifies a standby which node has been promoted. Agents need not implement this action.
     pub(super) fn notify_promotion(&mut self, primary: &str) -> Outcome {
         let environment = [
             ("OCF_RESKEY_CRM_meta_notify_type", "post"),
@@ -153,7 +154,8 @@ impl Agent {
         self.ask("notify", &environment, &mut |_still| {}).map(drop)
     }
 
-    /// Of an agent with standbys: lets the service know that the instance here is the group's.
+    /// For an agent with standbys, records for the service whether the local instance is the
+    /// primary.
     pub(super) fn note_promoted(&self, is_promoted: bool) -> Outcome {
         match self
             .place
@@ -167,7 +169,7 @@ impl Agent {
         }
     }
 
-    /// How the resource is.
+    /// Runs a recurring `monitor` action.
     pub(super) fn monitor(&mut self, thorough: bool) -> Result<Answer, Trouble> {
         let level = if thorough { self.own.check_level } else { 0 };
         let level = level.to_string();
@@ -178,7 +180,8 @@ impl Agent {
         self.ask("monitor", &environment, &mut |_still| {})
     }
 
-    /// Is there anything of the resource, though it should not be? Agents answer more gently than to a check.
+    /// Checks whether a resource that should be stopped is active. Agents are more lenient in a
+    /// probe than in a recurring check.
     pub(super) fn probe(&mut self) -> Result<Answer, Trouble> {
         let environment = [("OCF_RESKEY_CRM_meta_interval", "0")];
         self.ask("monitor", &environment, &mut |_still| {})
@@ -285,7 +288,7 @@ impl Agent {
     }
 }
 
-/// What an agent is told that can be promoted, and is the only one of its kind.
+/// The environment of a promotable agent with a single instance.
 const ONE_INSTANCE: [(&str, &str); 10] = [
     ("OCF_RESKEY_CRM_meta_clone", "0"),
     ("OCF_RESKEY_CRM_meta_clone_max", "1"),
@@ -295,15 +298,16 @@ const ONE_INSTANCE: [(&str, &str); 10] = [
     ("OCF_RESKEY_CRM_meta_promotable", "true"),
     ("OCF_RESKEY_CRM_meta_promoted_max", "1"),
     ("OCF_RESKEY_CRM_meta_promoted_node_max", "1"),
-    // Their names in version 1.0.
+    // The names of the same variables in OCF 1.0.
     ("OCF_RESKEY_CRM_meta_master_max", "1"),
     ("OCF_RESKEY_CRM_meta_master_node_max", "1"),
 ];
 
-/// What stands before the reason that is meant for people.
+/// The prefix of an agent's human-readable exit reason.
 const REASON: &str = "ocf-exit-reason:";
 
-/// Why an agent failed: the last reason for people, or the last error, or whatever it wrote last.
+/// Extracts why an agent failed: its last exit reason, or else its last error, or else its last
+/// line.
 fn reason(errors: &str) -> Option<String> {
     let behind = |mark: &str| {
         let mut lines = errors.lines().rev();
@@ -313,12 +317,12 @@ fn reason(errors: &str) -> Option<String> {
     found.or_else(|| last_line(errors)).map(str::to_owned)
 }
 
-/// The folder for the state of agents. It is missing on a host that systemd has not started, and
+/// Creates and returns the state directory of agents. It is missing on a host without systemd, and
 /// no agent creates it.
 fn make_notes_folder() -> PathBuf {
     let confined = crate::host::host_files().map(|folder| folder.join("run/resource-agents"));
     let folder = confined.unwrap_or_else(|| NOTES.into());
-    // If this fails, an agent that needs the folder reports it.
+    // If this fails, an agent that needs the directory reports it.
     if fs::create_dir(&folder).is_ok() {
         let _as_it_is = fs::set_permissions(&folder, Permissions::from_mode(0o1755));
     }
@@ -326,7 +330,7 @@ fn make_notes_folder() -> PathBuf {
 }
 
 impl OwnParameters {
-    /// Takes ours out, and looks at the names of the rest.
+    /// Removes qctl's own parameters from the map, and validates the remaining names.
     fn take(parameters: &mut BTreeMap<String, String>) -> Result<Self, Trouble> {
         let mut own = Self::default();
         let of_agent = |c: char| c.is_ascii_alphanumeric() || c == '_';
@@ -364,12 +368,12 @@ impl Answer {
     pub(super) const DEGRADED: i32 = 190;
     pub(super) const DEGRADED_PROMOTED: i32 = 191;
 
-    /// Would it be the same whenever it is asked on this node?
+    /// Returns whether the failure is permanent on this node.
     pub(super) const fn is_about_this_node(&self) -> bool {
         matches!(self.status, 2..=6)
     }
 
-    /// An error, unless it has done what it was asked for.
+    /// Returns an error unless the action succeeded.
     pub(super) fn done(self) -> Outcome {
         if self.status == Self::DONE {
             return Ok(());
@@ -377,7 +381,7 @@ impl Answer {
         Err(self.trouble())
     }
 
-    /// What the answer means, and why.
+    /// Returns an error with the meaning of the status and the agent's reason.
     pub(super) fn trouble(&self) -> Trouble {
         let status = self.status;
         let meaning = match status {

@@ -1,4 +1,4 @@
-//! An agent's description of itself, in XML: version 1.0 and 1.1 of the contract.
+//! Parses an agent's XML metadata, for OCF versions 1.0 and 1.1.
 
 use crate::kinds::Trouble;
 use crate::kinds::description::{Description, Parameter};
@@ -6,13 +6,13 @@ use roxmltree::{Document, Node, ParsingOptions};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// More elements than the largest agent has a hundred times over.
+/// Limit on XML nodes, more than a hundred times what the largest agent has.
 const NODES_MAX: u32 = 100_000;
 
-/// Reads it.
+/// Parses the output of the `meta-data` action.
 pub(super) fn parse(text: &str) -> Result<Description, Trouble> {
     let options = ParsingOptions {
-        // Agents of version 1.0 name one; nobody loads it.
+        // OCF 1.0 agents reference a DTD, which is never loaded.
         allow_dtd: true,
         nodes_limit: NODES_MAX,
         ..ParsingOptions::default()
@@ -50,7 +50,8 @@ fn parameter(node: Node<'_, '_>) -> Option<Parameter> {
     })
 }
 
-/// An action can be there more than once, for its levels and roles: the longest time counts.
+/// Collects the timeouts. An action can be listed once per level and role; the longest timeout
+/// applies.
 fn times(root: Node<'_, '_>) -> BTreeMap<String, Duration> {
     let mut times = BTreeMap::new();
     for action in below(root, "actions", "action") {
@@ -74,14 +75,14 @@ fn below<'a, 'input: 'a>(
     nodes.filter(move |node| node.has_tag_name(name))
 }
 
-/// The text of an element, as one line.
+/// Returns the text of the child element `name` as one line.
 fn line_of(node: Node<'_, '_>, name: &str) -> String {
     let found = node.children().find(|child| child.has_tag_name(name));
     let text = found.and_then(|found| found.text()).unwrap_or_default();
     text.split_whitespace().collect::<Vec<&str>>().join(" ")
 }
 
-/// A time as Pacemaker's users write it: `20`, `20s`, `500ms`, `10min`, `1h`.
+/// Parses a duration in Pacemaker's syntax: `20`, `20s`, `500ms`, `10min`, `1h`.
 pub(super) fn duration(text: &str) -> Option<Duration> {
     let text = text.trim();
     let end = text.find(|c: char| !c.is_ascii_digit());
@@ -159,7 +160,7 @@ mod tests {
         for text in ["", "usage: web {start|stop}", "<a/>", "<resource-agent>"] {
             assert!(parse(text).is_err(), "{text}");
         }
-        // Entities that grow without a bound.
+        // Exponential entity expansion.
         let mut bomb = "<!DOCTYPE r [<!ENTITY a0 'x'>".to_owned();
         for n in 1..40 {
             let before = n - 1;

@@ -1,17 +1,22 @@
-//! Any OCF agent, as it is: `ocf:heartbeat:nginx` is the program `nginx` in the folder `resource.d/heartbeat` below `/usr/lib/ocf`.
+//! Runs unmodified OCF agents: `ocf:heartbeat:nginx` is the program
+//! `/usr/lib/ocf/resource.d/heartbeat/nginx`.
 //!
-//! An agent is told everything by its environment, and answers with its status. It finds what Pacemaker would tell it, so it
-//! cannot see a difference. Its parameters are those of its own description, beside these for us:
+//! An agent gets all its input from environment variables, and replies with its exit status. The
+//! variables match those of Pacemaker, so the agent sees no difference. A resource takes the
+//! parameters in the agent's metadata, plus these for qctl:
 //!
-//! | parameter | what it means | when nobody says it |
-//! |---|---|---|
-//! | `promotable=true` | it is promoted after its start, and demoted before its stop | it runs as a plain resource |
-//! | `standbys=yes` | the same, and it runs unpromoted on the other nodes | it runs on one node |
-//! | `check-level=10` | how deep a thorough check looks, where the agent knows more levels than one | 0 |
-//! | `start-timeout=10m`, `stop-timeout`, `monitor-timeout`… | how long that action may take | the agent's advice, or 20 s |
+//! * `promotable=true`: promote the resource after its start and demote it before its stop. By
+//!   default it is a plain resource.
+//! * `standbys=yes`: the same, and run it unpromoted on the other nodes. By default it runs on one
+//!   node.
+//! * `check-level=10`: the depth of a thorough check, if the agent has several levels. The default
+//!   is 0.
+//! * `start-timeout=10m`, `stop-timeout`, `monitor-timeout`…: the timeout of that action. The
+//!   default is the agent's advice, or 20 s.
 //!
-//! Frozen processes answer nobody, so most agents need nothing more to be silent. An address that an agent has added answers
-//! without any process, and is taken away and put back here: no agent is asked while its group stands still.
+//! Frozen processes serve no clients, so freezing is enough to silence most agents. An address that
+//! an agent added responds without any process, so this module removes and restores it. No agent is
+//! invoked while its group is frozen.
 
 mod agent;
 mod meta_data;
@@ -30,19 +35,19 @@ use std::path::Path;
 /// Where Debian and others install agents.
 pub const ROOT: &str = "/usr/lib/ocf";
 
-/// A resource that this agent runs. The agent itself is asked only when something is done with it: it can be missing here and be
-/// there on the nodes that matter.
+/// Creates a resource that an agent runs. The agent is not invoked yet, because it may be installed
+/// only on the nodes that need it.
 ///
 /// # Errors
-/// When the type's name is none of an agent, or what we ourselves understand among the parameters is wrong.
+/// Fails if the type does not name an agent, or one of qctl's own parameters is invalid.
 pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     new_below(Path::new(ROOT), place)
 }
 
-/// The same with the agents below another root.
+/// Like `new`, with the agents under a different root directory.
 ///
 /// # Errors
-/// Those of [`new`].
+/// Returns the errors of [`new`].
 pub fn new_below(root: &Path, place: Place) -> Result<Box<dyn Kind>, Trouble> {
     let of = place.clone();
     let agent = Agent::new(root, place)?;
@@ -55,10 +60,10 @@ pub fn new_below(root: &Path, place: Place) -> Result<Box<dyn Kind>, Trouble> {
     }))
 }
 
-/// What the agent of this type says of itself: for people who want to know its parameters, and to hold them against it.
+/// Returns the metadata of the agent for `kind`, for displaying and validating its parameters.
 ///
 /// # Errors
-/// When it is not installed here, or does not describe itself.
+/// Fails if the agent is not installed here, or returns no valid metadata.
 pub fn describe(kind: &str) -> Result<Description, Trouble> {
     let mut place = Place::default();
     kind.clone_into(&mut place.kind);
@@ -66,7 +71,7 @@ pub fn describe(kind: &str) -> Result<Description, Trouble> {
     agent.description().cloned()
 }
 
-/// The address that this agent adds itself, which answers without any process.
+/// Returns the IP address that the agent adds, which responds without any process.
 fn address(agent: &Agent) -> Option<Foreign> {
     let parameters = [
         ("IPaddr2", "ip"),
@@ -81,10 +86,11 @@ fn address(agent: &Agent) -> Option<Foreign> {
     address.parse().ok().map(Foreign::new)
 }
 
-/// Does the agent want these parameters? One that is not on this host may want any.
+/// Validates the parameters against the agent's metadata. Accepts any if the agent is not installed
+/// on this host.
 ///
 /// # Errors
-/// In the agent's words, what there is.
+/// Returns an error that quotes the agent's description of its parameters.
 pub fn check(place: Place) -> Outcome {
     let mut agent = Agent::new(Path::new(ROOT), place)?;
     if agent.is_here().is_err() {
@@ -95,10 +101,10 @@ pub fn check(place: Place) -> Outcome {
 
 struct Ocf {
     agent: Agent,
-    /// What its starts have done here.
+    /// Records what starting the resource has changed on this host.
     note: Note,
     address: Option<Foreign>,
-    /// By its last start this node lacks what it needs.
+    /// Whether the last start showed that this node lacks a prerequisite.
     lacks_something: bool,
     handed_on: Option<HandedOn>,
 }
@@ -118,7 +124,7 @@ impl Ocf {
     fn end(&mut self, say: &mut dyn FnMut(&str)) -> Result<Answer, Trouble> {
         if self.agent.is_promotable() {
             say("it is being demoted");
-            // What cannot be demoted can be stopped all the same.
+            // Stop the resource even if the demotion fails.
             let _stopped_next = self.agent.act("demote", say);
         }
         let stopped = self.agent.act("stop", say)?;
@@ -128,7 +134,8 @@ impl Ocf {
 }
 
 impl Kind for Ocf {
-    /// What an agent needs beside itself only its start tells: that can be on a disk which comes with the group.
+    /// Checks only the agent and its parameters. Other prerequisites show at the start, because
+    /// they may be on a disk that moves with the group.
     fn fits(&mut self) -> Outcome {
         self.agent.check_parameters()
     }
@@ -139,7 +146,7 @@ impl Kind for Ocf {
         self.lacks_something = checked.is_err();
         checked?;
         if let Some(address) = self.address.as_ref().filter(|_| !self.note.has_acted()) {
-            // An agent takes an address that is there already for its own, and would take it away.
+            // An agent would treat an existing address as its own, and remove it later.
             address.is_free()?;
         }
         self.note.put(Stage::Acts, "")?;
@@ -150,7 +157,7 @@ impl Kind for Ocf {
         if !self.agent.is_promotable() {
             return answer.done();
         }
-        // One that is promoted already says so.
+        // The status shows if the instance is already promoted.
         if answer.status != Answer::PROMOTED {
             answer.done()?;
             self.promote(say)?;
@@ -194,9 +201,9 @@ impl Kind for Ocf {
         self.address.as_mut().map_or(Ok(()), Foreign::show)
     }
 
-    /// An agent cleans up behind dead processes when it is told to stop.
+    /// Runs the agent's `stop` action, which cleans up after dead processes.
     fn clear(&mut self) -> Outcome {
-        // One that is not here has started nothing here.
+        // An agent that is not installed cannot have started anything.
         if self.agent.is_here().is_ok() && !self.note.has_only_looked() {
             let stopped = self.end(&mut |_still| {})?;
             let is_off = stopped.status == Answer::DONE

@@ -1,7 +1,8 @@
 //! The standby part of a promotable agent: an unpromoted instance on each other node.
 //!
-//! An agent cannot hold back writes, and does not report what its standbys have. So a copy counts as
-//! current when it runs as a standby of the present primary, and its agent has not set a negative score.
+//! An agent cannot hold back writes, and does not report what its standbys have. So a copy counts
+//! as current when it runs as a standby of the present primary, and its agent has not set a
+//! negative score.
 //!
 //! | file in the resource's folder | meaning |
 //! |---|---|
@@ -49,7 +50,7 @@ pub(in crate::kinds) fn standby(place: Place, notes: &Path) -> Result<Box<dyn St
 struct Instance {
     agent: Agent,
     folder: PathBuf,
-    /// When it was last checked, and whether it ran.
+    /// When the instance was last checked, and whether it was running.
     monitored: Option<(Instant, bool)>,
 }
 
@@ -106,7 +107,7 @@ impl Standby for Instance {
         Ok(sight)
     }
 
-    /// An agent makes its data when it starts.
+    /// Does nothing, because an agent creates its data when it starts.
     fn create(&mut self, _: &Site, _: &mut Progress<'_>) -> Outcome {
         Ok(())
     }
@@ -127,7 +128,7 @@ impl Standby for Instance {
         followed
     }
 
-    /// A primary that has lost its group is ended by its monitor.
+    /// Stops a standby. A primary that has lost its group is stopped by its monitor.
     fn part(&mut self, _: &Site) -> Outcome {
         match self.folder.join("primary").exists() {
             true => self.stop(),

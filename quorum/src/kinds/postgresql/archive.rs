@@ -1,8 +1,8 @@
-//! Log that a primary had not archived when the group left it.
+//! Hands over WAL files that a primary had not archived when the group moved away.
 //!
-//! A standby would delete such files, and the new primary takes its own copies of them for
-//! archived. So the old primary's node lists them, and the new primary queues those that it still
-//! has. Until then the old node keeps them in a folder beside the data directory.
+//! A standby would delete such files, and the new primary considers its own copies archived. The
+//! old primary's node therefore lists them, and the new primary queues those that it still has.
+//! Until then the old node keeps them in a sibling of the data directory.
 
 use super::copy::DatabaseCopy;
 use super::history::Control;
@@ -13,9 +13,10 @@ use std::fs;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-/// The durable note, and the fact, with the files that this node has not archived.
+/// Name of the durable note, and of the published fact, that lists this node's unarchived files.
 const UNARCHIVED: &str = "unarchived";
-/// The same for the files that a primary has queued for other nodes, and for those that it lacks.
+/// Names of the lists of files that a primary has queued for other nodes, and of those that it
+/// lacks.
 const QUEUED: &str = "queued";
 const LACKING: &str = "lacking";
 /// A node lists at most this many files at a time.
@@ -57,7 +58,7 @@ impl DatabaseCopy {
             .file(&format!("pg_wal/archive_status/{name}.{state}"))
     }
 
-    /// The files that wait for the archiver.
+    /// Returns the files that are waiting for the archiver.
     pub(super) fn unarchived(&self) -> BTreeSet<String> {
         let entries = fs::read_dir(self.server.file("pg_wal/archive_status"));
         let entries = entries.into_iter().flatten().flatten();
@@ -67,7 +68,7 @@ impl DatabaseCopy {
             .collect()
     }
 
-    /// Lists what waits for the archiver and ends before `shared`, where the histories part.
+    /// Saves and lists the unarchived files that end before `shared`, where the histories diverge.
     pub(super) fn keep_unarchived(&self, control: &Control, shared: u64) -> Outcome {
         let (sizes, redo) = (control.sizes, control.redo);
         let mut waiting = self.unarchived();
@@ -82,7 +83,7 @@ impl DatabaseCopy {
         let _may_exist = fs::DirBuilder::new().mode(0o700).create(&folder);
         for name in waiting.iter().filter(|_| !folder.is_symlink()) {
             let file = self.server.file(&format!("pg_wal/{name}"));
-            // What its recovery still reads is copied. A link would change when the file is
+            // Copy the files that recovery still needs. A hard link would change when the file is
             // recycled.
             let is_needed = sizes
                 .segment_named(name)
@@ -106,7 +107,7 @@ impl DatabaseCopy {
         Ok(())
     }
 
-    /// Copies a file of the log. The copy is whole or absent.
+    /// Copies a WAL file atomically.
     fn copy_log(&self, file: &Path, kept: &Path) -> std::io::Result<()> {
         let part = kept.with_added_extension("part");
         drop(fs::remove_file(&part));
@@ -117,7 +118,8 @@ impl DatabaseCopy {
         renamed.inspect_err(|_| drop(fs::remove_file(&part)))
     }
 
-    /// The primary queues what other nodes have listed, and they forget what it has queued.
+    /// On the primary, queues the files that other nodes list. On every node, forgets the files
+    /// that the primary has queued.
     pub(super) fn hand_over_log(&self, site: &Site, sight: &mut Sight) {
         let of_peers = |fact: &str| -> BTreeSet<String> {
             let facts = site
@@ -157,7 +159,7 @@ impl DatabaseCopy {
         }
     }
 
-    /// Has the archiver take this file, if the primary has it.
+    /// Queues a file for the archiver if the primary has it. Returns whether it was queued.
     fn queue(&self, name: &str) -> bool {
         let ready = self.status_file(name, "ready");
         self.server.file(&format!("pg_wal/{name}")).exists()

@@ -16,9 +16,9 @@ use std::time::{Duration, Instant};
 const AUDIT_EVERY: Duration = Duration::from_secs(1);
 /// A reload that has had no effect for this long may have been rejected.
 const RELOADED_WITHIN: Duration = Duration::from_millis(100);
-/// More than this of `ALTER SYSTEM` is not passed on to the standbys.
+/// Maximum size of the `ALTER SYSTEM` settings that are passed to standbys, in bytes.
 const ALTERED_MAX: usize = 16 << 10;
-/// The lines because of which the server would reject its whole configuration.
+/// Selects the lines that would make the server reject its whole configuration.
 const REJECTED: &str = "WITH lines AS (SELECT * FROM pg_file_settings) \
     SELECT sourceline, sourcefile FROM lines \
     WHERE error IS NOT NULL AND NOT EXISTS (SELECT FROM lines WHERE applied) LIMIT 20;";
@@ -72,7 +72,8 @@ impl DatabaseCopy {
         Ok(())
     }
 
-    /// One error makes the server ignore all its files, so the last good ones stand in.
+    /// Falls back to the last good configuration, because one error makes the server ignore all its
+    /// files.
     fn replace_broken_files(&mut self, site: &Site, running: &Running) -> Outcome {
         let rows = self.ask(running, REJECTED)?;
         let places = rows.iter().filter_map(|row| row.split_once('|'));
@@ -95,8 +96,8 @@ impl DatabaseCopy {
         Ok(())
     }
 
-    /// Writes the administrator's rules of access, or the last good ones if the server would reject
-    /// them. Returns whether the file has changed, and what is wrong with the rules.
+    /// Writes the administrator's access rules, or the last good ones if the server would reject
+    /// them. Returns whether the file changed, and any error in the rules.
     pub(super) fn admit_clients(
         &mut self,
         site: &Site,
@@ -134,7 +135,8 @@ impl DatabaseCopy {
         }
     }
 
-    /// Gives a standby's data what the primary offers. Returns whether that has changed it.
+    /// Applies the primary's `ALTER SYSTEM` settings to a standby. Returns whether anything
+    /// changed.
     pub(super) fn take_altered(&self, site: &Site) -> Result<bool, Trouble> {
         let setup = self.setup(site);
         let offered = site
@@ -146,7 +148,7 @@ impl DatabaseCopy {
         }
     }
 
-    /// Adds the findings of the last audit to a look, and audits again when that is due.
+    /// Adds the findings of the last audit to `sight`, after auditing again if that is due.
     pub(super) fn audit(&mut self, site: &Site, running: &Running, sight: &mut Sight) {
         match self.take_altered(site) {
             Ok(true) => drop(kill(running.pid, Signal::SIGHUP)),
@@ -195,7 +197,7 @@ impl DatabaseCopy {
             audit.warnings.extend(self.slot_shortage(site));
             audit.facts.set(FAILOVER, self.failover_slots(running)?);
             self.examine_promise(running, &config, audit)?;
-            // The fault ends with a change of the files, which the server may not have read.
+            // A change to the files cleared the fault, but the server may not have reloaded them.
             has_changed |= self.audit.is_unawaited && !audit.is_unawaited;
             let folder = self.server.folder.clone();
             if gate::has_run(&folder) {
@@ -212,7 +214,7 @@ impl DatabaseCopy {
                 .extend(names.map(|names| format!("differs from {} in: {names}", primary.name)));
         }
         let setup = self.setup(site);
-        // This also takes back an `ALTER SYSTEM` of a setting that the cluster owns.
+        // This also reverts an `ALTER SYSTEM` of a setting that the cluster owns.
         if setup.write(&setup.waiting())? || has_changed || has_new_rules {
             let _has_ended = kill(running.pid, Signal::SIGHUP);
         }
@@ -232,7 +234,8 @@ impl DatabaseCopy {
         Ok(())
     }
 
-    /// Remembers a good configuration, and returns to a mended one. Has that changed anything?
+    /// Saves a good configuration, and switches back to the administrator's once it is fixed.
+    /// Returns whether anything changed.
     fn examine_files(
         &mut self,
         site: &Site,
@@ -268,7 +271,7 @@ impl DatabaseCopy {
         Ok(false)
     }
 
-    /// Settings with which an acknowledged commit can be lost.
+    /// Reports settings with which an acknowledged commit can be lost.
     fn examine_promise(
         &mut self,
         running: &Running,
@@ -303,7 +306,7 @@ impl DatabaseCopy {
         Ok(())
     }
 
-    /// What a group from before protocol level 3 does not take from the configuration.
+    /// Warns about configured settings that a group from before protocol level 3 ignores.
     fn examine_ignored(&self, site: &Site, config: &Config, audit: &mut Audit) {
         let (setup, settings) = (self.setup(site), &self.server.settings);
         let command = format!("qctl resource set {}.{}", site.group, self.resource);
@@ -325,7 +328,7 @@ impl DatabaseCopy {
     }
 }
 
-/// A checksum of each setting and of the rules of access, as `NAME=SUM` with spaces between them.
+/// Returns a checksum of each setting and of the access rules, as space-separated `NAME=SUM` pairs.
 fn digests(config: &Config, rules: &str) -> String {
     let lines = config
         .lines
@@ -341,7 +344,7 @@ fn digests(config: &Config, rules: &str) -> String {
     Vec::from_iter(values.into_iter().map(digest)).join(" ")
 }
 
-/// The names whose checksums differ.
+/// Returns the names whose checksums differ.
 fn differences(one: &str, other: &str) -> String {
     let [one, other] = [one, other].map(|text| BTreeSet::from_iter(text.split(' ')));
     let names = one.symmetric_difference(&other);

@@ -9,14 +9,14 @@ const FILES_MAX: usize = 256;
 /// One assignment.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Line {
-    /// In lower case.
+    /// The setting's name, in lower case.
     pub(super) name: String,
     /// The value as it is written, with its quotes.
     pub(super) written: String,
 }
 
 impl Line {
-    /// The assignment on this line; `Ok(None)` if it has none, and `Err` for a syntax error.
+    /// Parses one line. Returns `Ok(None)` if it has no assignment, and `Err` for a syntax error.
     pub(super) fn parse(line: &str) -> Result<Option<Self>, ()> {
         let is_blank = |text: &str| text.trim_start().chars().next().is_none_or(|c| c == '#');
         if is_blank(line) {
@@ -62,7 +62,7 @@ impl Line {
     }
 }
 
-/// The length of the quoted value at the beginning of this text.
+/// Returns the length of the quoted value at the start of `text`.
 fn end_of_quotes(text: &str) -> Option<usize> {
     let mut bytes = text.bytes().enumerate().skip(1).peekable();
     while let Some((at, byte)) = bytes.next() {
@@ -122,13 +122,13 @@ impl Config {
         }
     }
 
-    /// The value that is in force.
+    /// Returns the effective value of a setting.
     pub(super) fn get(&self, name: &str) -> Option<String> {
         let last = self.lines.iter().rfind(|line| line.name == name);
         last.map(Line::value)
     }
 
-    /// All assignments as one file.
+    /// Formats all assignments as one file.
     pub(super) fn text(&self) -> String {
         self.lines.iter().map(Line::text).collect()
     }
@@ -143,7 +143,7 @@ fn files_in(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// A text as a value in `postgresql.conf` or in a connection string.
+/// Quotes a value for `postgresql.conf` or a connection string.
 pub(super) fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\\', r"\\").replace('\'', r"\'"))
 }

@@ -23,7 +23,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// A server that somebody else has started gets this long to stop cleanly.
+/// Timeout for cleanly stopping a server that the cluster did not start.
 const STRANGER_STOP_MAX: Duration = Duration::from_secs(30);
 
 pub(in crate::kinds) fn standby(place: Place, notes: PathBuf) -> Result<Box<dyn Standby>, Trouble> {
@@ -71,7 +71,7 @@ pub(in crate::kinds) fn survey(place: &Place) -> Result<Survey, Trouble> {
     })
 }
 
-/// What the data has outside its directory, in words that follow "a database".
+/// Describes any data outside the data directory, as a phrase that follows "a database".
 pub(super) fn unsupported_layout(server: &Server) -> Result<Option<&'static str>, Trouble> {
     if !refill::entries(&server.file("pg_tblspc"))?.is_empty() {
         return Ok(Some("with tablespaces"));
@@ -88,9 +88,9 @@ fn stranger(server: &Server, running: &Running) -> Trouble {
     ))
 }
 
-/// What was last read of the data directory.
+/// Cached information about the data directory.
 pub(super) struct Known {
-    /// The server that ran then, or else the identity and the time of the control file.
+    /// The cache key: the running server's PID, or else the control file's inode and change time.
     version: Result<Pid, (u64, i64, i64)>,
     pub(super) control: Control,
     pub(super) end: Option<Point>,
@@ -99,16 +99,16 @@ pub(super) struct Known {
 pub(super) struct DatabaseCopy {
     pub(super) server: Server,
     pub(super) resource: String,
-    /// The folder of its durable notes.
+    /// The directory of the copy's durable notes.
     pub(super) notes: PathBuf,
     pub(super) partial: PathBuf,
-    /// With the server that it leads to.
+    /// The open session, with the PID of its server.
     pub(super) session: Option<(Pid, Session)>,
     pub(super) links: Links,
     known: Option<Known>,
     pub(super) following: Following,
     pub(super) audit: Audit,
-    /// What `ALTER SYSTEM` had set at the last look at this node's primary.
+    /// The `ALTER SYSTEM` settings at the last check of this node's primary.
     pub(super) altered: Option<String>,
 }
 
@@ -135,7 +135,7 @@ impl DatabaseCopy {
         }
     }
 
-    /// Does something with a session, which is kept unless that fails.
+    /// Runs `act` with a session, which is reused unless `act` fails.
     pub(super) fn with<T>(
         &mut self,
         running: &Running,
@@ -157,7 +157,7 @@ impl DatabaseCopy {
         self.with(running, |session, _| session.ask(sql, QUERY_MAX))
     }
 
-    /// The control file, which is read again only when the data may be another.
+    /// Returns the cached control file, rereading it only if the data may have been replaced.
     pub(super) fn known(&mut self, running: Option<&Running>) -> Result<&mut Known, Trouble> {
         let version = running.map(|running| running.pid).ok_or_else(|| {
             let file = self.server.file("global/pg_control").metadata();
@@ -176,7 +176,8 @@ impl DatabaseCopy {
         Ok(self.known.insert(known))
     }
 
-    /// The control file and the end of the log. `replayed` is how far a running standby has come.
+    /// Returns the control file and the end of the WAL. `replayed` is a running standby's replay
+    /// position.
     pub(super) fn extent(
         &mut self,
         running: Option<&Running>,
@@ -224,7 +225,7 @@ impl DatabaseCopy {
         sight
     }
 
-    /// The running server, if it is a standby that the cluster has started.
+    /// Returns the running server, if it is a standby that the cluster started.
     pub(super) fn standby(&self) -> Option<Running> {
         let running = self.server.running();
         running.filter(|one| self.server.is_noted(one, Purpose::STANDBY))
@@ -235,7 +236,7 @@ impl DatabaseCopy {
         self.server.stop(Purpose::STANDBY, STANDBY_STOP_MAX)
     }
 
-    /// What commits wait for when the record may rely on these nodes.
+    /// Returns the standbys that commits must wait for when the record may rely on `nodes`.
     pub(super) fn waiting(site: &Site, nodes: &BTreeSet<String>, acks: Option<usize>) -> Waiting {
         let is_strict = nodes.is_empty() && site.is_strict;
         let peers = site.peers.iter().filter(|peer| match is_strict {
@@ -303,7 +304,7 @@ impl Standby for DatabaseCopy {
         self.attach(site, source)
     }
 
-    /// A primary that has lost its group is ended by its monitor.
+    /// Detaches a standby. A primary that has lost its group is stopped by its monitor.
     fn part(&mut self, site: &Site) -> Outcome {
         self.following.tries_in_vain = 0;
         self.detach(site)
@@ -344,7 +345,7 @@ impl Standby for DatabaseCopy {
         Ok(())
     }
 
-    /// The data stays, and a server that somebody starts on it waits for no standby.
+    /// Keeps the data, configured so that a manually started server waits for no standby.
     fn retire(&mut self, site: &Site) -> Outcome {
         self.stop_standby()?;
         if self.data() == Data::Whole {

@@ -1,9 +1,9 @@
-//! A standby: how it is made fit for a primary, attached to it, watched, and detached again.
+//! Prepares a standby for a primary, attaches it, monitors it, and detaches it again.
 //!
-//! | note, until the next boot | meaning |
-//! |---|---|
-//! | `detachable` | this process takes its primary from the configuration, and had these settings |
-//! | `vouched` | this process has followed an open primary as a current copy |
+//! Two notes about the standby's process last until the next boot:
+//! * `detachable`: the process takes its primary from the configuration, and started with the
+//!   recorded settings;
+//! * `vouched`: the process has followed an open primary as a current copy.
 
 use super::config::quoted;
 use super::copy::DatabaseCopy;
@@ -20,9 +20,9 @@ use std::time::{Duration, Instant};
 
 pub(super) const VOUCHED: &str = "vouched";
 const DETACHABLE: &str = "detachable";
-/// A standby that has received nothing for this long is set up anew.
+/// A standby that has received nothing for this long is set up again.
 const STREAMS_WITHIN: Duration = Duration::from_secs(15);
-/// The pause after a failed copy doubles from the first to the second, because each try costs the
+/// Initial and maximum pause after a failed copy. The pause doubles, because each attempt costs the
 /// primary a checkpoint.
 const COPY_PAUSES: [Duration; 2] = [Duration::from_secs(5), Duration::from_mins(10)];
 /// A standby on cleanly stopped data answers queries within this time.
@@ -37,26 +37,27 @@ const STATE: &str = "SELECT pg_last_wal_replay_lsn() - '0/0', \
 const DETACHED: &str = "current_setting('primary_conninfo') = '' \
     AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'walreceiver')";
 
-/// What is known of the present standby.
+/// The state of the current standby.
 #[derive(Default)]
 pub(super) struct Following {
     /// The server that was started last, until it has streamed.
     pub(super) process: Option<Process>,
-    /// Why that server has ended by itself.
+    /// Why that server exited unexpectedly.
     pub(super) ended: Option<String>,
-    /// How often it was attached without receiving anything, though its settings were accepted.
+    /// How often the standby was attached and received nothing, although its settings were
+    /// accepted.
     pub(super) tries_in_vain: u32,
-    /// The receiving process at the last look.
+    /// The WAL receiver's PID at the last check.
     receiver: Option<String>,
     streamed_at: Option<Instant>,
-    /// The signs of its replay's progress, and when they last changed.
+    /// The indicators of replay progress, and when they last changed.
     moved: Option<(String, Instant)>,
     /// After a failed copy: the password of that primary, the pause, its end, and the reason.
     rest: Option<(String, Duration, Instant, String)>,
 }
 
 impl Following {
-    /// How long these signs have been the same.
+    /// Returns how long the progress indicators have been unchanged.
     fn stands_for(&mut self, signs: String) -> Duration {
         let same = self.moved.take().filter(|(before, _)| *before == signs);
         let (_, since) = self.moved.insert(same.unwrap_or((signs, Instant::now())));
@@ -88,7 +89,7 @@ impl DatabaseCopy {
         }
         let (control, end) = self.extent(Some(running), replayed.parse().ok())?;
         let following = &mut self.following;
-        // A receiver whose log is gone from the primary ends at once, again and again.
+        // If the primary no longer has the WAL, each new receiver exits at once.
         let before = following.receiver.replace(receiver.to_owned());
         if !receiver.is_empty() && before.as_deref() == Some(receiver) {
             following.streamed_at = Some(Instant::now());
@@ -133,7 +134,7 @@ impl DatabaseCopy {
         Ok(sight)
     }
 
-    /// A standby that an older program has started has not been given its primary's history.
+    /// Copies the primary's history to a standby that an older qctl started without it.
     fn take_history(&self, site: &Site) -> Outcome {
         let fact = |name| site.primary()?.fact(&self.resource, name);
         let starts = fact("starts").and_then(|text| text.parse().ok());
@@ -148,7 +149,7 @@ impl DatabaseCopy {
         }
     }
 
-    /// A standby that does not answer queries yet.
+    /// Inspects a standby that does not accept queries yet.
     fn look_at_recovery(&mut self, running: &Running) -> Result<Sight, Trouble> {
         if self.following.stands_for(running.progress()) > PROGRESS_WITHIN {
             self.following.tries_in_vain += 1;
@@ -158,13 +159,13 @@ impl DatabaseCopy {
         Ok(Sight::new(self.data(), Stand::Standby))
     }
 
-    /// Notes a server that has ended before it streamed.
+    /// Records that the server exited before it streamed, if it did.
     pub(super) fn notice_end(&mut self) {
         let ended = self.following.process.as_ref().map(Process::lives);
         let Some(Err(Trouble(why))) = ended else {
             return;
         };
-        // Neither refused settings nor the failure of a new copy are cured by another copy.
+        // Another copy would fix neither rejected settings nor the failure of a fresh copy.
         let has_read_data = self.server.file("postmaster.opts").exists();
         self.following.tries_in_vain += u32::from(has_read_data && !self.is_new_copy());
         (self.following.process, self.following.ended) = (None, Some(why));
@@ -178,7 +179,7 @@ impl DatabaseCopy {
         self.server.is_noted(running, VOUCHED)
     }
 
-    /// What a standby was started with: its process, its configuration, and the limits that it got.
+    /// Returns the configuration digest and the limits with which this standby process started.
     fn birth(&self, running: &Running) -> Option<(String, String)> {
         let note = files::read(&self.server.folder.join(DETACHABLE))?;
         let [pid, settings, limits] = note.split('|').collect::<Vec<_>>()[..] else {
@@ -187,7 +188,7 @@ impl DatabaseCopy {
         (pid == running.pid.to_string()).then(|| (settings.to_owned(), limits.to_owned()))
     }
 
-    /// Whether the primary's limits have changed since the standby started.
+    /// Returns whether the primary's limits have changed since the standby started.
     fn has_other_limits(&self, running: &Running) -> bool {
         Control::read(&self.server).is_ok_and(|control| {
             let limits = format!("{:?}", control.limits);
@@ -207,12 +208,12 @@ impl DatabaseCopy {
         crc32fast::hash(text.as_bytes()).to_string()
     }
 
-    /// Whether this standby can change its primary, or be promoted, without a restart.
+    /// Returns whether this standby can change its primary, or be promoted, without a restart.
     pub(super) fn can_stay(&self, running: &Running) -> bool {
         running.is_ready && self.birth(running).is_some() && !running.is_outdated()
     }
 
-    /// Ends the standby's connection. It keeps running if it can.
+    /// Disconnects the standby, and keeps it running if possible.
     pub(super) fn detach(&mut self, site: &Site) -> Outcome {
         let Some(running) = self.standby() else {
             return Ok(());
@@ -230,7 +231,7 @@ impl DatabaseCopy {
         self.stop_standby()
     }
 
-    /// The connection string for the primary. The password is in a file.
+    /// Returns the connection string for the primary, and writes the password to a file.
     fn connection(&self, site: &Site, source: &Source<'_>) -> Result<String, Trouble> {
         let passwords = self.server.folder.join("pgpass");
         let line = format!("*:*:*:{ROLE}:{}\n", source.key);
@@ -259,13 +260,13 @@ impl DatabaseCopy {
         Ok(answer.trim().to_owned())
     }
 
-    /// The history of the data as it is now.
+    /// Returns the current history of the data.
     fn lineage(&mut self) -> Result<Lineage, Trouble> {
         let (control, end) = self.extent(self.standby().as_ref(), None)?;
         Ok(control.lineage(&self.server, end))
     }
 
-    /// Data that last ran as a primary gives up its slots, and hands over its unarchived log.
+    /// If the data last ran as a primary, drops its slots and hands over its unarchived WAL.
     pub(super) fn retire_as_primary(&mut self, source: &Source<'_>) -> Outcome {
         if self.standby().is_some() {
             return Ok(());
@@ -280,7 +281,7 @@ impl DatabaseCopy {
         self.server.stand_by()
     }
 
-    /// Makes the data a beginning of the primary's: as it is, by a rewind, or by a new copy.
+    /// Makes the data's history a prefix of the primary's, by a rewind or a new copy if necessary.
     pub(super) fn make_fit(
         &mut self,
         site: &Site,
@@ -290,7 +291,7 @@ impl DatabaseCopy {
         self.refill().tidy()?;
         self.server.has_room()?;
         let to = self.connection(site, source)?;
-        // A sender answers even when all other connections are taken.
+        // A WAL sender responds even when all other connections are in use.
         let theirs = self.ask_primary(
             &format!("{to} replication=true"),
             "IDENTIFY_SYSTEM",
@@ -300,13 +301,13 @@ impl DatabaseCopy {
         let (identity, timeline) = (theirs.next(), theirs.next().unwrap_or_default());
         let is_whole = self.data() == Data::Whole;
         let own = match is_whole || self.is_new_copy() {
-            // An operator's word is needed to overwrite data that cannot be identified.
+            // Overwriting unidentifiable data needs the operator's confirmation.
             true if source.is_void => self.lineage().ok(),
             true => Some(self.lineage()?),
             false => None,
         };
         let is_other = |own: &Lineage| Some(own.identity.to_string().as_str()) != identity;
-        // Somebody may have put another database in the place of an unfinished copy.
+        // An unfinished copy may have been replaced with another database.
         let is_foreign = |one: Control| Some(one.identity.to_string().as_str()) != identity;
         let is_replaced = || !source.is_void && Control::read(&self.server).is_ok_and(is_foreign);
         if is_whole && own.as_ref().is_some_and(is_other) || !is_whole && is_replaced() {
@@ -322,7 +323,7 @@ impl DatabaseCopy {
             self.take_altered(site)?;
         }
         let tries = self.following.tries_in_vain;
-        // Data that ends before the primary's log begins can only be copied anew.
+        // Data that ends before the primary's oldest WAL needs a full copy.
         let log_from = source.peer.fact(&self.resource, "log_from");
         let log_from = log_from.and_then(|text| text.parse().ok()).unwrap_or(0);
         let own = own.filter(|own| !source.anew && !is_other(own) && own.position >= log_from);
@@ -396,14 +397,14 @@ impl DatabaseCopy {
         setup.set("source", lines.as_deref())?;
         setup.set("closed", None)?;
         setup.set("slots", None)?;
-        // Should somebody promote it by hand, its commits wait for a standby that never comes.
+        // If the standby is promoted by hand, its commits wait for a standby that never connects.
         setup.write(&Waiting::for_all([primary.number].into()))?;
         setup
             .admit(&setup.their_rules(&self.server.config())?)
             .map(drop)
     }
 
-    /// Gives the data the primary's history, and lets it stream from there.
+    /// Records the primary's history in the data, and starts streaming from the primary.
     pub(super) fn attach(&mut self, site: &Site, source: &Source<'_>) -> Outcome {
         self.refill().restore_own_files()?;
         let timeline = source.peer.fact(&self.resource, "timeline");
@@ -414,7 +415,7 @@ impl DatabaseCopy {
         }
         files::forget(&self.notes.join(UNOPENED))?;
         self.take_altered(site)?;
-        // A new start of the primary is the time at which a standby takes up changed settings.
+        // A standby picks up changed settings whenever the primary starts again.
         let is_as_born = |one: &Running| {
             self.birth(one)
                 .is_some_and(|(then, _)| then == self.digest(site))
@@ -439,8 +440,9 @@ impl DatabaseCopy {
         self.start_standby(site)
     }
 
-    /// Starts a former primary as a standby of nobody, while the next primary is being promoted.
-    /// Slots and unarchived log are given up only for a primary that runs, so such data waits.
+    /// Starts a former primary as an unattached standby while the next primary is being promoted.
+    /// Skips data with slots or unarchived WAL, because those are given up only for a running
+    /// primary.
     pub(super) fn start_detached(&mut self, site: &Site) -> Outcome {
         let Some(primary) = site.primary().filter(|_| self.server.running().is_none()) else {
             return Ok(());

@@ -1,8 +1,8 @@
 //! What a data directory holds: its control file, and the list of its starts.
 //!
 //! The list is the file `qctl_starts` in the data directory, so backups and snapshots carry it. Its
-//! first line is the timeline of the last start, or 0 while that is not known. A higher timeline in
-//! the data means that somebody else has promoted or recovered it.
+//! first line is the timeline of the last start, or 0 while that is unknown. A higher timeline in
+//! the data means that it was promoted or recovered outside the cluster.
 
 use super::server::Server;
 use super::wal::{self, Point, Sizes};
@@ -32,7 +32,7 @@ pub(super) struct Control {
     pub(super) redo: u64,
     /// The log reaches at least this far.
     known: Point,
-    /// That is the start of the last checkpoint's record.
+    /// Whether `known` is the start of the last checkpoint's record.
     is_checkpoint: bool,
     /// The data was changed outside the cluster without a full log, as by `pg_resetwal`.
     has_unlogged_changes: bool,
@@ -87,13 +87,13 @@ impl Control {
         })
     }
 
-    /// Whether the data last ran as a primary, and can start as one without a promotion.
+    /// Returns whether the data last ran as a primary, and can start as one without a promotion.
     pub(super) fn is_of_primary(&self, server: &Server) -> bool {
         let is_standby = ["shut down in recovery", "in archive recovery"].contains(&&*self.state);
         !is_standby && !server.file("backup_label").exists()
     }
 
-    /// The end of the log. `reached` is a point that it is known to have.
+    /// Returns the end of the WAL. `reached` is a point that the WAL is known to contain.
     pub(super) fn end(&self, server: &Server, reached: Option<Point>) -> Point {
         let is_fixed = reached.is_none() && self.is_of_primary(server);
         let highest = if is_fixed {
@@ -107,13 +107,13 @@ impl Control {
         wal::end(&server.file("pg_wal"), self.sizes, from, is_record, highest)
     }
 
-    /// The history of the data, whose log ends here.
+    /// Returns the history of the data, whose WAL ends at `end`.
     pub(super) fn lineage(&self, server: &Server, end: Point) -> Lineage {
         let listed = read(server).filter(|(_, listed)| listed.identity == self.identity);
         let (timeline, starts) = listed.map_or((0, Vec::new()), |(at, one)| (at, one.starts));
         let mut lineage = Lineage::new(self.identity, starts, end.position);
         if self.has_unlogged_changes || is_recovered_by_hand(server) {
-            // It has written on under the name of a start that went elsewhere.
+            // The data has diverged from the start whose name it still carries.
             lineage.starts = vec![(Lineage::UNKNOWN, 0)];
         } else if timeline != 0 && end.timeline > timeline {
             let history = server.file(&format!("pg_wal/{:08X}.history", end.timeline));
@@ -125,7 +125,7 @@ impl Control {
     }
 }
 
-/// Where the timeline with this history file has left that one; 0 if it never was on it.
+/// Returns where a history file's timeline forked from `timeline`, or 0 if that is not an ancestor.
 fn fork_from(history: &str, timeline: u32) -> u64 {
     let fork = history.lines().find_map(|line| {
         let mut words = line.split_whitespace();
@@ -137,7 +137,7 @@ fn fork_from(history: &str, timeline: u32) -> u64 {
     fork.unwrap_or(0)
 }
 
-/// The timeline and the starts in the file.
+/// Reads the timeline and the starts from `qctl_starts`.
 pub(super) fn read(server: &Server) -> Option<(u32, Lineage)> {
     let text = server.read(&server.file(STARTS))?;
     let (timeline, lineage) = text.split_once('\n')?;
@@ -148,12 +148,12 @@ pub(super) fn write(server: &Server, timeline: u32, lineage: &Lineage) -> Outcom
     server.keep(&server.file(STARTS), &format!("{timeline}\n{lineage}\n"))
 }
 
-/// The data is about to be written by a program that does not name its starts.
+/// Removes the list, before a program that does not record its starts writes to the data.
 pub(super) fn forget(server: &Server) -> Outcome {
     files::forget(&server.file(STARTS))
 }
 
-/// Whether somebody has put a backup in the place of the data, and perhaps recovered it by hand.
+/// Returns whether the data was replaced with a backup, and perhaps recovered by hand.
 pub(super) fn is_backup(server: &Server) -> bool {
     let exists = |name| server.file(name).exists();
     exists("backup_label") || exists("recovery.signal") || is_recovered_by_hand(server)

@@ -17,13 +17,13 @@ use std::time::Duration;
 
 /// The durable note of a start that has not opened. An older primary knows nothing of such a start.
 pub(super) const UNOPENED: &str = "unopened";
-/// The content of the note `vouched` from the promotion of such a standby on.
+/// The content of the note `vouched` once a vouched standby is promoted.
 const VOUCHED_START: &str = "start";
-/// When one process of a server crashes, all the others have ended after this time.
+/// When one process of a server crashes, all the others exit within this time.
 const CRASH_SHOWS_WITHIN: Duration = Duration::from_millis(20);
 
-/// Whether this `listen_addresses` may name an address of the group. A server binds its addresses
-/// only when it starts, and a standby starts without those.
+/// Returns whether this `listen_addresses` may name an address of the group. A server binds its
+/// addresses only when it starts, and a standby starts without the group's.
 fn has_floating_address(list: &str, own: &[IpAddr]) -> bool {
     let is_fixed = |one: IpAddr| one.is_unspecified() || one.is_loopback() || own.contains(&one);
     let mut names = list.split(',').map(str::trim);
@@ -31,7 +31,7 @@ fn has_floating_address(list: &str, own: &[IpAddr]) -> bool {
 }
 
 impl DatabaseCopy {
-    /// Closes the configuration, names the start, and leaves the worker its plan.
+    /// Configures the server as closed, names the start, and writes the plan for the worker.
     pub(super) fn prepare_start(&mut self, site: &Site, promotion: &Promotion<'_>) -> Outcome {
         let is_backup = history::is_backup(&self.server);
         if is_backup && site.has_record && !promotion.is_forced {
@@ -76,7 +76,8 @@ impl DatabaseCopy {
         };
         let mut lineage = control.lineage(server, end);
         if is_backup {
-            // Where its recovery ends is not known, so it shares nothing with any other copy.
+            // The end of a backup's recovery is unknown, so assume no shared history with any other
+            // copy.
             lineage.starts = vec![(promotion.name, 0)];
         } else {
             lineage.begin(promotion.name, promotion.mark);
@@ -189,7 +190,7 @@ impl DatabaseCopy {
         let note = |name| files::read(&self.server.folder.join(name));
         sight.is_vouched = note(VOUCHED).is_some_and(|note| note == VOUCHED_START);
         if !gate::has_run(&self.server.folder) {
-            // An older program has started it, so a list of starts in its data is out of date.
+            // An older qctl started the server, so any list of starts in its data is out of date.
             history::forget(&self.server)?;
         } else if let Some((timeline, listed)) = history::read(&self.server) {
             sight.facts.set("starts", listed.to_string());

@@ -1,9 +1,10 @@
-//! Which standbys of a primary have every commit, and get every later one before it is acknowledged.
+//! Which standbys of a primary have every commit, and get every later one before it is
+//! acknowledged.
 //!
 //! A new `synchronous_standby_names` does not take effect at once. Commits begin to wait when the
-//! checkpointer has read it, and a sender that has not read it releases commits by the old one. So a
-//! standby is current only when it has flushed and replayed a position that was taken after all of
-//! them have.
+//! checkpointer has read it, and a sender that has not read it releases commits by the old one. So
+//! a standby is current only when it has flushed and replayed a position that was taken after all
+//! of them have.
 
 use super::session::Session;
 use super::wal::Sizes;
@@ -24,12 +25,12 @@ const QUERY: &str = "SELECT current_setting('synchronous_standby_names'), \
     sync_state, flush_lsn - '0/0', replay_lsn - '0/0', reply_time FROM pg_stat_replication \
     WHERE usename = 'qctl_replication' AND application_name ~ '^qctl_[0-9]+$' \
     AND pid IN (SELECT pid FROM pg_stat_activity WHERE datname IS NULL);";
-/// Stands for a standby that commits wait for, and that is none of the cluster's.
+/// The placeholder node number for an awaited standby that does not belong to the cluster.
 pub(super) const STRANGER: u8 = 0;
 const CHECKPOINTER: &str = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer' \
     AND wait_event IN ('CheckpointerMain', 'CheckpointWriteDelay');";
 
-/// The name of a node's standby. A number stays when the node is renamed.
+/// Returns the name of a node's standby. It uses the node number, which survives a rename.
 pub(super) fn name(node: u8) -> String {
     format!("qctl_{node}")
 }
@@ -38,9 +39,9 @@ pub(super) fn name(node: u8) -> String {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Waiting {
     pub(super) nodes: BTreeSet<u8>,
-    /// Any so many of them are enough.
+    /// The number of acknowledgements that suffice, or `None` if all nodes must acknowledge.
     pub(super) acks: Option<usize>,
-    /// The record promises nothing of these nodes, and one of them has to confirm all the same.
+    /// Whether one of these nodes must acknowledge although the record relies on none of them.
     pub(super) is_strict: bool,
 }
 
@@ -54,7 +55,7 @@ impl Waiting {
         }
     }
 
-    /// The value of `synchronous_standby_names`.
+    /// Returns the value of `synchronous_standby_names`.
     pub(super) fn setting(&self) -> String {
         let names: Vec<String> = self.nodes.iter().copied().map(name).collect();
         let (count, names) = (names.len(), names.join(", "));
@@ -65,7 +66,7 @@ impl Waiting {
         }
     }
 
-    /// The line in the configuration.
+    /// Returns the line for the configuration file.
     pub(super) fn line(&self) -> String {
         let remark = if self.is_strict { Self::STRICT } else { "" };
         format!("synchronous_standby_names = '{}'{remark}\n", self.setting())
@@ -82,20 +83,20 @@ impl Waiting {
         }
     }
 
-    /// The nodes that the record may rely on.
+    /// Returns the nodes that the record may rely on.
     pub(super) fn awaited(&self) -> BTreeSet<u8> {
         let nodes = self.nodes.iter().filter(|_| !self.is_strict);
         nodes.copied().collect()
     }
 
-    /// The names of those of them that are in this text.
+    /// Returns the comma-separated names of the awaited standbys that occur in `text`.
     pub(super) fn among(&self, text: &str) -> String {
         let both = &self.awaited() & &nodes_in(text);
         Vec::from_iter(both.into_iter().map(name)).join(",")
     }
 }
 
-/// The nodes in a text that contains such a value.
+/// Returns the nodes whose standby names occur in `text`.
 pub(super) fn nodes_in(text: &str) -> BTreeSet<u8> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     let numbers = words.filter_map(|word| word.strip_prefix("qctl_")?.parse().ok());
@@ -112,7 +113,7 @@ struct Sender {
     replied_at: String,
 }
 
-/// What one query has found.
+/// The result of one status query.
 #[derive(Debug)]
 struct Queried {
     setting: String,
@@ -122,36 +123,37 @@ struct Queried {
     senders: BTreeMap<u8, Sender>,
 }
 
-/// How one standby stands.
+/// The status of one standby.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Standing {
     pub(super) link: Link,
-    /// How far it has replayed, and how many bytes that is behind the primary.
+    /// The replay position, and its lag behind the primary in bytes.
     pub(super) replayed: Option<(u64, u64)>,
 }
 
-/// What is known of one primary.
+/// The tracked replication state of one primary.
 #[derive(Debug, Default)]
 pub(super) struct Links {
-    /// The senders at the first look that found the present setting.
+    /// The senders at the first check that found the current setting.
     first: Option<BTreeMap<u8, Sender>>,
-    /// Every commit behind the first position waits for all awaited standbys. The second was the
-    /// value of `settled` then.
+    /// The position after which every commit waits for all awaited standbys, and the value of
+    /// `settled` at that time.
     mark: Option<(u64, u64)>,
     /// The end of a record that is flushed. The flushed position itself can lie inside a record,
     /// which a crash would drop.
     pub(super) settled: u64,
-    /// The end of a record that was not flushed at the last look.
+    /// The end of a record that was not flushed at the last check.
     pending: u64,
 }
 
 impl Links {
-    /// The setting has changed.
+    /// Restarts the tracking after the setting has changed.
     pub(super) fn reset(&mut self) {
         (self.first, self.mark) = (None, None);
     }
 
-    /// How each standby stands. A closed primary has had its setting since before its first commit.
+    /// Queries the status of each standby. A closed primary has had its setting since before its
+    /// first commit.
     pub(super) fn look(
         &mut self,
         session: &mut Session,
@@ -188,7 +190,8 @@ impl Links {
         let mut awaited = written.awaited();
         if !is_in_force {
             self.reset();
-            // Until the written setting is in force, its release is tried again and again.
+            // Report the standbys as awaited, so that their release is retried until the written
+            // setting is in force.
             awaited.extend(nodes_in(&found.setting));
             if awaited.is_empty() {
                 awaited.insert(STRANGER);
@@ -233,7 +236,8 @@ impl Links {
     }
 }
 
-/// Whether the checkpointer sleeps where a signal would have woken it, so that it has handled all.
+/// Returns whether the checkpointer is in an interruptible sleep, and has therefore handled all
+/// signals.
 fn is_asleep(rows: &[String]) -> bool {
     let pid = rows.first().and_then(|pid| pid.parse::<u32>().ok());
     let stat = pid.and_then(|pid| files::read(Path::new(&format!("/proc/{pid}/stat"))));

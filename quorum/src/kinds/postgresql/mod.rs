@@ -1,24 +1,25 @@
-//! `postgresql`: PostgreSQL 15 or later, with a synchronous standby on each other node of the group.
+//! `postgresql`: PostgreSQL 15 or later, with a synchronous standby on each other node of the
+//! group.
 //!
-//! | file | what it does |
+//! | file | purpose |
 //! |---|---|
 //! | `settings` | the parameters, and where the programs are |
-//! | `config`, `setup` | the administrator's configuration, and the one that the cluster makes of it |
-//! | `server`, `session` | one server: its start, its stop, and queries to it |
-//! | `wal`, `history` | how far a data directory reaches, and through which starts it has come |
-//! | `primary` | the worker: it starts or promotes the server, checks it and stops it |
+//! | `config`, `setup` | the administrator's configuration, and the one derived from it |
+//! | `server`, `session` | starting, stopping and querying one server |
+//! | `wal`, `history` | the end of a data directory's WAL, and the list of its starts |
+//! | `primary` | the worker, which starts or promotes the server, checks it and stops it |
 //! | `copy` | the standby part, which `leading` and `following` complete for the two roles |
 //! | `role` | the database role of the standbys |
 //! | `links` | which standbys have every commit |
-//! | `refill` | making a data directory fit to follow: rewinding it, or copying it anew |
-//! | `audit` | what is wrong with the configuration, and what stands in for a broken file |
-//! | `archive`, `slots` | what else has to survive a move: log that is not archived, and failover slots |
+//! | `refill` | preparing a data directory to follow, by a rewind or a full copy |
+//! | `audit` | configuration errors, and fallbacks for broken files |
+//! | `archive`, `slots` | what else must survive a move: unarchived WAL and failover slots |
 //!
 //! Invariants:
 //! * a primary admits no clients and archives nothing until its start is recorded;
 //! * data that last ran as a primary starts as one. A standby is promoted only when it has replayed
 //!   all that it has stored;
-//! * a standby connects only with the password of one start, and has that start's history before;
+//! * a standby connects only with the password of one start, after recording that start's history;
 //! * the primary runs in the group, and is frozen with it. A standby runs outside until it is
 //!   promoted;
 //! * a data directory with another system identifier is never changed.
@@ -45,10 +46,10 @@ pub(super) use copy::{standby, survey};
 
 use super::{Kind, Place, Trouble};
 
-/// A replicated database by its parameters.
+/// Creates a replicated database resource from its parameters.
 ///
 /// # Errors
-/// What is wrong with the parameters.
+/// Fails if the parameters are invalid.
 pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     Ok(Box::new(primary::Primary::new(place)?))
 }

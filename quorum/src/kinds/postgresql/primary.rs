@@ -25,8 +25,9 @@ const QUERY_MAX: Duration = Duration::from_secs(60);
 pub(super) const STANDBY_STOP_MAX: Duration = Duration::from_secs(5);
 /// Before a stop, the standbys get this long to replay what they have.
 const CATCH_UP_MAX: Duration = Duration::from_secs(1);
-/// A standby that connects receives its last segment again, once for each timeline, so that segment
-/// should be almost empty. A server that archives begins a new one by itself when it stops.
+/// Switches to a new WAL segment. A connecting standby receives the last segment again for each
+/// timeline, so that segment should be almost empty. A server that archives switches automatically
+/// when it stops.
 const NEW_SEGMENT: &str = "SELECT pg_switch_wal() WHERE current_setting('archive_mode') = 'off';";
 /// Readers of a standby would hold up its replay, and could write as soon as it is promoted.
 const END_SESSIONS: &str = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity \
@@ -96,7 +97,7 @@ impl Primary {
         role::grant(session, folder(&self.place)?, &key, QUERY_MAX)
     }
 
-    /// Has the resource checked at once when this process ends.
+    /// Triggers an immediate check of the resource when process `pid` exits.
     fn watch(&self, pid: Pid) {
         let process = rustix::process::Pid::from_raw(pid.as_raw());
         let process = process.and_then(|pid| pidfd_open(pid, PidfdFlags::empty()).ok());
@@ -110,7 +111,7 @@ impl Primary {
     }
 }
 
-/// The control group of this resource, if it has one.
+/// Returns this resource's cgroup, if it has one.
 fn own_cgroup() -> Option<Cgroup> {
     let text = files::read(Path::new("/proc/self/cgroup"))?;
     let path = text.lines().find_map(|line| line.strip_prefix("0::"))?;
@@ -123,11 +124,12 @@ fn own_cgroup() -> Option<Cgroup> {
     is_of_resource.then_some(own)
 }
 
-/// Moves the running standby into the group, so that it is frozen and ended with it.
+/// Moves the running standby into the group's cgroup, so that it is frozen and killed with the
+/// group.
 fn adopt(server: &Server, standby: &Running) -> Option<()> {
     let cgroup = own_cgroup()?;
     cgroup.take_in(standby.pid).ok()?;
-    // What the postmaster starts from now on is inside already.
+    // New children of the postmaster inherit the cgroup; move the existing ones.
     for pid in below(standby.pid) {
         let _has_ended = cgroup.take_in(pid);
     }
@@ -209,7 +211,7 @@ fn prepare_stop(server: &Server, running: &Running) -> Outcome {
     Ok(())
 }
 
-/// Whether the server has as many processes as it allows connections.
+/// Returns whether the server has as many processes as it allows connections.
 fn is_full(server: &Server, running: &Running) -> bool {
     let limit = Control::read(server)
         .ok()
@@ -239,14 +241,14 @@ impl Kind for Primary {
         let standby = standby.filter(|one| server.is_noted(one, Purpose::STANDBY));
         let mut session = None;
         if let Some(standby) = standby {
-            // It connects while the kernel moves the processes.
+            // Connect while the kernel moves the processes.
             let mut early = Session::open(&server, &standby)?;
             if adopt(&server, &standby).is_some() {
                 early.ask(END_SESSIONS, QUERY_MAX)?;
                 session = recover(&server, None, Some(early), plan, say)?;
             }
         }
-        // A replay pauses for limits that are too low, and each start takes the ones that it needs.
+        // Replay pauses if a limit is too low, and each restart raises the limits as needed.
         for _ in 0..3 {
             if session.is_none() {
                 server.stop(Purpose::STANDBY, STANDBY_STOP_MAX)?;
@@ -293,7 +295,7 @@ impl Kind for Primary {
             Ok(rows) if rows == ["f"] => Ok(()),
             Ok(_) => Err(Trouble("PostgreSQL is no longer the primary".into())),
             Err(why) if began.elapsed() >= QUERY_MAX => Err(why),
-            // A server without a free connection is well, and a restart would not help it.
+            // A server without a free connection is healthy, and a restart would not help.
             Err(_) if is_full(&server, &running) => Ok(()),
             Err(why) => Err(why),
         }

@@ -1,9 +1,10 @@
-//! Makes a data directory fit to follow a primary: it is rewound if that is possible, and else copied.
+//! Prepares a data directory to follow a primary, by a rewind if possible and otherwise by a full
+//! copy.
 //!
-//! New data is made in a folder inside the directory, so the old copy stays whole until the new one is
-//! complete. The durable note `partial` exists while the directory is a mixture. Both ways bring
-//! the primary's configuration files along, so the note `own_files` keeps this node's until they
-//! are back.
+//! New data is staged in a subdirectory, so the old copy stays intact until the new one is
+//! complete. The durable note `partial` exists while the directory mixes old and new data. Both
+//! methods bring the primary's configuration files along, so the note `own_files` saves this node's
+//! until they are restored.
 
 use super::history::Control;
 use super::links::QUERY_MAX;
@@ -35,11 +36,11 @@ const OWN_FILES: [(&str, &str); 6] = [
 
 pub(super) struct Refill<'a> {
     pub(super) server: &'a Server,
-    /// The note.
+    /// The path of the note `partial`.
     pub(super) partial: &'a Path,
 }
 
-/// What is in a data directory, except what belongs to its file system or to a new copy.
+/// Lists a data directory, except `lost+found` and the staging directory.
 pub(super) fn entries(data: &Path) -> Result<Vec<PathBuf>, Trouble> {
     if !data.exists() {
         return Ok(Vec::new());
@@ -75,7 +76,7 @@ impl Refill<'_> {
         }
     }
 
-    /// Notes the configuration files and certificates that this node has in its data directory.
+    /// Saves this node's configuration files and certificates that are inside the data directory.
     fn save_own_files(&self) -> Outcome {
         let note = self.partial.with_file_name("own_files");
         if note.exists() {
@@ -109,20 +110,20 @@ impl Refill<'_> {
         files::forget(&note)
     }
 
-    /// Whether the directory has a backup that the cluster has not made.
+    /// Returns whether the directory holds a backup that the cluster did not make.
     pub(super) fn is_replaced(&self) -> bool {
         let label = self.server.read(&self.server.file("backup_label"));
         let is_own = |line: &str| ["LABEL: qctl", "BACKUP METHOD: pg_rewind"].contains(&line);
         label.is_some_and(|label| label.contains("LABEL: ") && !label.lines().any(is_own))
     }
 
-    /// Somebody has put other data in the place of an unfinished copy.
+    /// Removes the notes of an unfinished copy that has been replaced with other data.
     pub(super) fn forget_mixture(&self) -> Outcome {
         files::forget(&self.partial.with_file_name("own_files"))?;
         files::forget(self.partial)
     }
 
-    /// Gives `lost+found` to the server's user, because its tools have to read every folder.
+    /// Gives `lost+found` to the server's user, because its tools must read every directory.
     pub(super) fn share_lost_and_found(&self) {
         let (user, group) = (self.server.uid(), self.server.gid());
         let _is_missing = lchown(self.server.file("lost+found"), Some(user), Some(group));
@@ -192,9 +193,9 @@ impl Refill<'_> {
         files::sync(data)
     }
 
-    /// Takes back what the primary does not have. `shared` is how far both certainly have the same
-    /// data, if their starts have names; `pg_rewind` knows only timelines, which can be equal by
-    /// chance.
+    /// Undoes the changes that the primary does not have. If their starts have names, `shared` is
+    /// the position up to which both copies certainly agree. `pg_rewind` knows only timelines,
+    /// which can be equal by chance.
     pub(super) fn rewind(
         &self,
         source: &str,
@@ -243,8 +244,8 @@ impl Refill<'_> {
         self.restore_own_files()
     }
 
-    /// Removes the segments of later timelines than this. `pg_rewind` keeps those that it has read,
-    /// and they would pass for the log of the next promotion.
+    /// Removes the segments of timelines after `timeline`. `pg_rewind` keeps those that it has
+    /// read, and they would be mistaken for the WAL of the next promotion.
     pub(super) fn drop_log_after(&self, timeline: u32) -> Outcome {
         let sizes = Control::read(self.server)?.sizes;
         for file in entries(&self.server.file("pg_wal"))? {
@@ -259,8 +260,9 @@ impl Refill<'_> {
         Ok(())
     }
 
-    /// Replays the whole local log, because `pg_rewind` looks only as far as that. Its own crash
-    /// recovery would write a checkpoint, by which a standby diverges without a new timeline.
+    /// Replays the whole local WAL, because `pg_rewind` considers only what was replayed. Its own
+    /// crash recovery would write a checkpoint, which makes a standby diverge without a new
+    /// timeline.
     fn replay(&self, end: u64, progress: &mut Progress<'_>) -> Outcome {
         let process = self.server.start(Purpose::Replay, Purpose::STANDBY)?;
         let (mut session, mut moved) = (None, (String::new(), Instant::now()));
@@ -289,7 +291,7 @@ impl Refill<'_> {
     }
 }
 
-/// How far a tool is, by a line such as `123/456 kB (27%), 0/1 tablespace`.
+/// Parses a tool's progress from a line such as `123/456 kB (27%), 0/1 tablespace`.
 fn thousandths(line: &str) -> Option<u16> {
     let (done, all) = line.split_once(" kB (")?.0.trim().split_once('/')?;
     let (done, all): (u64, u64) = (done.parse().ok()?, all.parse().ok()?);

@@ -19,17 +19,17 @@ use std::time::{Duration, Instant};
 pub(super) const ROLE: &str = "qctl_replication";
 /// The file of `ALTER SYSTEM`.
 pub(super) const AUTO: &str = "postgresql.auto.conf";
-/// A postmaster that outlives its children by this long hangs.
+/// A postmaster that outlives its children by this long is considered hung.
 const QUITS_WITHIN: Duration = Duration::from_secs(2);
 const KILLED_WITHIN: Duration = Duration::from_secs(10);
-/// In a stop, senders to other clients than the standbys are ended after this time.
+/// During a stop, WAL senders that do not serve our standbys are terminated after this time.
 const CLIENTS_WITHIN: Duration = Duration::from_millis(200);
-/// The archiver may go on for this long when nothing else is left of a stop.
+/// How long the archiver may keep running once the rest of the server has stopped.
 const ARCHIVED_WITHIN: Duration = Duration::from_secs(1);
-/// A server needs room for two segments of its log.
+/// Minimum free space in bytes: two WAL segments.
 const ROOM_MIN: u64 = 32 << 20;
-/// What a standby must not take from the administrator's configuration. It follows the latest
-/// timeline, so it must not find foreign ones in an archive.
+/// Options that override the administrator's configuration on a standby. A standby follows the
+/// latest timeline, so it must not find foreign ones in an archive.
 const OF_STANDBYS: [&str; 13] = [
     "--recovery_target=",
     "--recovery_target_lsn=",
@@ -55,34 +55,34 @@ pub(super) enum Purpose {
     Restore,
     /// As a standby, which may be promoted later.
     Standby,
-    /// It only replays the log that it has.
+    /// Only to replay the local WAL.
     Replay,
 }
 
 impl Purpose {
-    /// The files with the process that the cluster has started.
+    /// The names of the PID files for servers that the cluster started.
     pub(super) const PRIMARY: &str = "primary.pid";
     pub(super) const STANDBY: &str = "standby.pid";
 }
 
-/// The server that runs in the data directory, by its `postmaster.pid`.
+/// The server that runs in the data directory, according to `postmaster.pid`.
 #[derive(Debug)]
 pub(super) struct Running {
     pub(super) pid: Pid,
-    /// Its socket folder, or its address.
+    /// The server's socket directory or address.
     pub(super) host: String,
     pub(super) port: String,
     pub(super) is_ready: bool,
 }
 
 impl Running {
-    /// The server's processes whose titles contain this.
+    /// Returns the server's processes whose titles contain `word`.
     fn titled(&self, word: &str) -> Vec<Pid> {
         let has_it = |pid: &Pid| of_process(*pid, "cmdline").contains(word);
         children(self.pid).into_iter().filter(has_it).collect()
     }
 
-    /// A text that changes while the server recovers, and not while it waits for something.
+    /// Returns a text that changes while recovery makes progress, and not while it waits.
     pub(super) fn progress(&self) -> String {
         let mut signs = String::new();
         for pid in [self.titled(" startup"), self.titled(" checkpointer")].concat() {
@@ -97,12 +97,12 @@ impl Running {
         signs
     }
 
-    /// Whether it was started with higher limits than the configured ones.
+    /// Returns whether the server was started with higher limits than the configured ones.
     pub(super) fn has_raised_limits(&self) -> bool {
         of_process(self.pid, "cmdline").contains("\0--max_")
     }
 
-    /// Whether its program was replaced since it started.
+    /// Returns whether the server's executable has been replaced since it started.
     pub(super) fn is_outdated(&self) -> bool {
         let program = std::fs::read_link(format!("/proc/{}/exe", self.pid));
         program.is_ok_and(|program| program.to_string_lossy().ends_with(" (deleted)"))
@@ -154,13 +154,13 @@ impl Server {
         self.account.gid.as_raw()
     }
 
-    /// A file in the data directory.
+    /// Returns the path of a file in the data directory.
     pub(super) fn file(&self, name: &str) -> PathBuf {
         self.settings.data.join(name)
     }
 
-    /// Does something with the rights of the server's user, who can put links anywhere in its
-    /// files.
+    /// Runs `act` with the file permissions of the server's user, who could plant symlinks among
+    /// its files.
     pub(super) fn as_user<T>(&self, act: impl FnOnce() -> T) -> T {
         let (group, user) = (setfsgid(self.account.gid), setfsuid(self.account.uid));
         let done = act();
@@ -173,7 +173,7 @@ impl Server {
         self.as_user(|| files::read(file))
     }
 
-    /// Writes a file in the data directory durably, with the rights that the others there have.
+    /// Writes a file in the data directory durably, with the same permissions as the other files.
     pub(super) fn keep(&self, file: &Path, text: &str) -> Outcome {
         let folder = self.settings.data.metadata().map_err(files::at(file))?;
         let is_key = text.contains("PRIVATE KEY");
@@ -181,7 +181,7 @@ impl Server {
         self.as_user(|| files::keep_even_if_full(file, text, mode))
     }
 
-    /// The administrator's configuration, with what `ALTER SYSTEM` has set.
+    /// Reads the administrator's configuration, including `ALTER SYSTEM` settings.
     pub(super) fn config(&self) -> Config {
         let mut config = self.config_in(&self.settings.config());
         config.lines.extend(self.config_in(&self.file(AUTO)).lines);
@@ -192,7 +192,7 @@ impl Server {
         Config::read(file, &|file| self.read(file))
     }
 
-    /// Fails with the server's own words if it would refuse the administrator's configuration.
+    /// Fails with the server's own message if it would reject the administrator's configuration.
     pub(super) fn check_config(&self) -> Outcome {
         let mut command = self.command("postgres")?;
         command.args(["-C", "port", "-D"]).arg(&self.settings.data);
@@ -212,7 +212,8 @@ impl Server {
         }
     }
 
-    /// The limits of which the primary had more than this node's configuration allows.
+    /// Returns options that raise each limit that was higher on the primary than in this node's
+    /// configuration.
     pub(super) fn lacking_limits(&self, control: &Control) -> Vec<String> {
         let config = self.config();
         let lacking = control.limits.iter().filter(|(name, needed, default)| {
@@ -225,7 +226,7 @@ impl Server {
         lacking.map(option).collect()
     }
 
-    /// One of PostgreSQL's programs, as its user.
+    /// Returns a command that runs a PostgreSQL program as the server's user.
     pub(super) fn command(&self, program: &str) -> Result<Command, Trouble> {
         let path = self.settings.programs()?.join(program);
         if self.account.uid == nix::unistd::geteuid() {
@@ -236,7 +237,8 @@ impl Server {
             command.uid(self.uid()).gid(self.gid());
             return Ok(command);
         }
-        // The server needs the user's other groups: Debian's reads its TLS key by `ssl-cert`.
+        // The server needs the user's supplementary groups: on Debian it reads its TLS key through
+        // `ssl-cert`.
         let mut command = tool::command("setpriv");
         command.arg(format!("--reuid={}", self.uid()));
         command.arg(format!("--regid={}", self.gid()));
@@ -249,7 +251,7 @@ impl Server {
         let text = files::read(&data.join("postmaster.pid"))?;
         let lines: Vec<&str> = text.lines().map(str::trim).collect();
         let pid: i32 = lines.first()?.parse().ok().filter(|pid| *pid > 1)?;
-        // After a crash the file stays, and another process may have the number.
+        // The file survives a crash, and the PID may have been reused.
         let directory = std::fs::read_link(format!("/proc/{pid}/cwd")).ok()?;
         let host = lines.get(4).filter(|folder| !folder.is_empty());
         (directory == data.canonicalize().ok()?).then(|| Running {
@@ -260,12 +262,12 @@ impl Server {
         })
     }
 
-    /// Whether the cluster has started this server, and noted it in that file.
+    /// Returns whether the cluster started this server and recorded its PID in `file`.
     pub(super) fn is_noted(&self, running: &Running, file: &str) -> bool {
         files::read(&self.folder.join(file)) == Some(running.pid.to_string())
     }
 
-    /// Starts it, notes it in this file, and returns at once.
+    /// Starts the server and records its PID in `note`, without waiting for it to be ready.
     pub(super) fn start(&self, purpose: Purpose, note: &str) -> Result<Process, Trouble> {
         let data = &self.settings.data;
         if let Some(Running { pid, .. }) = self.running() {
@@ -280,9 +282,9 @@ impl Server {
         ] {
             command.arg(format!("--{name}={}", self.folder.join(file).display()));
         }
-        // A server that recovers by itself would open without a record, and never fail over.
+        // A server that restarts automatically would open without a record, and never fail over.
         command.args(["--wal_log_hints=on", "--restart_after_crash=off"]);
-        // After a reboot another process of this user can have the number in the old lock file. The
+        // After a reboot another process of this user can have the PID in the old lock file. The
         // server ignores the process that this variable names.
         let lock = self.read(&self.file("postmaster.pid")).unwrap_or_default();
         let stale = lock.lines().next().and_then(|pid| pid.parse::<u32>().ok());
@@ -317,7 +319,7 @@ impl Server {
         Ok(Process { pid, ended })
     }
 
-    /// From now on every start of the data is that of a standby.
+    /// Marks the data directory so that every later start is as a standby.
     pub(super) fn stand_by(&self) -> Outcome {
         if !self.file("standby.signal").exists() {
             self.keep(&self.file("standby.signal"), "")?;
@@ -325,8 +327,8 @@ impl Server {
         files::forget(&self.file("recovery.signal"))
     }
 
-    /// Ends a standby that the data directory no longer leads to, because somebody has moved or
-    /// emptied the directory. It would go on confirming commits.
+    /// Terminates a standby whose data directory was moved or emptied. It would otherwise keep
+    /// acknowledging commits.
     pub(super) fn end_displaced_standby(&self) {
         let noted = files::read(&self.folder.join(Purpose::STANDBY));
         let Some(pid) = noted.and_then(|pid| pid.parse().ok()).map(Pid::from_raw) else {
@@ -339,14 +341,14 @@ impl Server {
         }
     }
 
-    /// Stops the server that is noted in this file.
+    /// Stops the server whose PID is recorded in `note`.
     pub(super) fn stop(&self, note: &str, within: Duration) -> Outcome {
         let ours = self.running().filter(|one| self.is_noted(one, note));
         ours.map_or(Ok(()), |running| self.end(&running, within))
     }
 
-    /// Stops this server: cleanly within the time, and then at once. Only the standbys are waited
-    /// for, and neither the archive nor other clients of replication.
+    /// Stops the server cleanly, or immediately once `within` has passed. Waits only for the
+    /// standbys, not for the archive or other replication clients.
     pub(super) fn end(&self, running: &Running, within: Duration) -> Outcome {
         let runs = || self.running().is_some_and(|now| now.pid == running.pid);
         let _has_ended = kill(running.pid, Signal::SIGINT);

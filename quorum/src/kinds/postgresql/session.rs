@@ -7,7 +7,7 @@ use std::io::{self, BufRead, BufReader, PipeWriter, Read, Write};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
-/// The line behind each answer.
+/// The marker line that follows each result.
 const END: &str = "qctl: end of the answer";
 const LINE_MAX: u64 = 16 << 10;
 const LINES_MAX: usize = 1024;
@@ -58,9 +58,10 @@ impl Session {
         })
     }
 
-    /// The rows of the answer, with `|` between their columns. After an error the session is useless.
+    /// Runs `sql` and returns the rows, with `|` between columns. The session is unusable after an
+    /// error.
     pub(super) fn ask(&mut self, sql: &str, within: Duration) -> Result<Vec<String>, Trouble> {
-        // If psql has ended, its last words follow.
+        // If psql has exited, its error message is read below.
         let _has_ended = writeln!(self.input, "{sql}\n\\echo '{END}'");
         let mut rows = Vec::new();
         while rows.len() < LINES_MAX {

@@ -66,7 +66,8 @@ impl Settings {
         self.config.clone().or(debians).unwrap_or(own)
     }
 
-    /// The folder with `postgres`: that of the data's version, or else of the newest one.
+    /// Returns the directory of the `postgres` executable for the data's version, or else the
+    /// newest one.
     pub(super) fn programs(&self) -> Result<PathBuf, Trouble> {
         let version = files::read(&self.data.join("PG_VERSION"));
         let versions = match version.map(|text| text.trim().parse().unwrap_or(0)) {

@@ -1,20 +1,20 @@
 //! The configuration with which the cluster runs a server.
 //!
-//! The server reads a `postgresql.conf` and a `pg_hba.conf` in the resource's folder, which contain
-//! the administrator's files. Both are made from these notes in that folder:
+//! The server reads a `postgresql.conf` and a `pg_hba.conf` in the resource's directory, which
+//! include the administrator's files. Both are generated from these notes in that directory:
 //!
 //! | note | meaning |
 //! |---|---|
-//! | `closed` | clients are kept out and nothing is archived; standbys too while the note is empty |
+//! | `closed` | no clients and no archiving; no standbys either while the note is empty |
 //! | `source` | the settings with which a standby follows its primary |
 //! | `slots` | the nodes that have a replication slot on this primary |
 //! | `synchronized` | those nodes synchronize the failover slots of this primary |
-//! | `good.conf`, `good.hba` | the administrator's files when they last had no error |
-//! | `broken` | `postgresql.conf` has an error, so `good.conf` stands in for it |
+//! | `good.conf`, `good.hba` | the last valid versions of the administrator's files |
+//! | `broken` | `postgresql.conf` has an error, so `good.conf` is used instead |
 //!
-//! The last line of the made `postgresql.conf` says which standbys commits wait for. From protocol
-//! level 3 on it is also in `postgresql.auto.conf`, where every server finds it, however it is
-//! started.
+//! The last line of the generated `postgresql.conf` names the standbys that commits wait for. From
+//! protocol level 3 it is also in `postgresql.auto.conf`, where every server finds it, however it
+//! is started.
 
 use super::config::{Config, Line, quoted};
 use super::links::Waiting;
@@ -27,7 +27,7 @@ use std::path::{Path, PathBuf};
 
 const SYNCHRONOUS: &str = "synchronous_standby_names";
 const ARCHIVING: [&str; 2] = ["archive_command", "archive_library"];
-/// A setting of `ALTER SYSTEM` has this before its name while the server is closed.
+/// The prefix that disables an `ALTER SYSTEM` setting while the server is closed.
 const HELD: &str = "qctl.held_";
 
 pub(super) struct Setup<'a> {
@@ -35,7 +35,7 @@ pub(super) struct Setup<'a> {
     pub(super) site: &'a Site,
 }
 
-/// Whether `ALTER SYSTEM` has no say in this setting.
+/// Returns whether the cluster owns this setting, so that `ALTER SYSTEM` cannot change it.
 fn is_owned(name: &str) -> bool {
     [SYNCHRONOUS, "primary_conninfo", "primary_slot_name"].contains(&name)
         || name.starts_with("recovery_target")
@@ -54,7 +54,7 @@ impl Setup<'_> {
         files::read(&self.server.folder.join(name))
     }
 
-    /// Sets or removes a note. Has that changed it?
+    /// Sets or removes a note. Returns whether it changed.
     pub(super) fn set(&self, name: &str, text: Option<&str>) -> Result<bool, Trouble> {
         let path = self.server.folder.join(name);
         match text {
@@ -68,7 +68,7 @@ impl Setup<'_> {
         self.note("closed").is_some()
     }
 
-    /// Which standbys the made configuration waits for.
+    /// Returns the standbys that commits wait for in the generated configuration.
     pub(super) fn waiting(&self) -> Waiting {
         let text = self.note("postgresql.conf").unwrap_or_default();
         Waiting::of_line(text.lines().next_back().unwrap_or_default())
@@ -98,7 +98,7 @@ impl Setup<'_> {
         }
     }
 
-    /// Writes the configuration. Has that changed it?
+    /// Writes the configuration. Returns whether it changed.
     pub(super) fn write(&self, waiting: &Waiting) -> Result<bool, Trouble> {
         let (settings, folder) = (&self.server.settings, &self.server.folder);
         let path = |path: &Path| quoted(&path.to_string_lossy());
@@ -137,7 +137,7 @@ primary_slot_name = ''
         Ok(self.set("postgresql.conf", Some(&text))? || is_altered)
     }
 
-    /// What `ALTER SYSTEM` has set, without the settings that the cluster owns.
+    /// Returns the `ALTER SYSTEM` settings, except those that the cluster owns.
     pub(super) fn altered(&self) -> String {
         let text = self
             .server
@@ -148,8 +148,9 @@ primary_slot_name = ''
         lines.map(|line| line.text()).collect()
     }
 
-    /// Brings `postgresql.auto.conf` in line with the notes, and gives it the `primarys` settings.
-    /// Without `waiting` nothing of the cluster is left in it. Has that changed it?
+    /// Updates `postgresql.auto.conf` to match the notes and, if given, `primary_settings`. If
+    /// `waiting` is `None`, removes all of the cluster's settings. Returns whether the file
+    /// changed.
     pub(super) fn write_altered(
         &self,
         primarys: Option<&str>,
@@ -199,7 +200,7 @@ primary_slot_name = ''
         self.server.keep(&path, &text)
     }
 
-    /// The administrator's rules of access, with the files that they name made absolute.
+    /// Returns the administrator's access rules, with file names made absolute.
     pub(super) fn their_rules(&self, config: &Config) -> Result<String, Trouble> {
         let file = self.hba(config);
         let missing = || Trouble(format!("{} cannot be read", file.display()));
@@ -210,8 +211,8 @@ primary_slot_name = ''
         Ok(anchored(&rules, file.parent().unwrap_or(&file)))
     }
 
-    /// Writes these rules behind the cluster's own, unless the server is closed. Has that changed
-    /// the file?
+    /// Writes the cluster's access rules, followed by `theirs` unless the server is closed. Returns
+    /// whether the file changed.
     pub(super) fn admit(&self, theirs: &str) -> Result<bool, Trouble> {
         let closed = self.note("closed");
         let mut text = format!("local postgres \"{}\" peer\n", self.server.settings.user);
@@ -229,7 +230,7 @@ primary_slot_name = ''
     }
 }
 
-/// Rules of `pg_hba.conf` in which every relative name of a file is below this folder.
+/// Resolves every relative file name in `pg_hba.conf` rules against `directory`.
 fn anchored(rules: &str, folder: &Path) -> String {
     let mut text = String::new();
     for line in rules.lines() {

@@ -18,9 +18,10 @@ use std::path::Path;
 const SLOTS: &str = "SELECT slot_name, \
     CASE WHEN active THEN 'active' WHEN wal_status IS NULL THEN 'unused' ELSE 'idle' END, \
     to_jsonb(slots) ->> 'failover' FROM pg_replication_slots AS slots WHERE NOT temporary;";
-/// The fact with the names of a primary's failover slots.
+/// Name of the published fact that lists a primary's failover slots.
 pub(super) const FAILOVER: &str = "failover_slots";
-/// The note and the fact that a primary has while its standbys are to synchronize failover slots.
+/// Name of the note and fact that a primary sets while its standbys must synchronize failover
+/// slots.
 pub(super) const SYNCHRONIZED: &str = "synchronized";
 
 /// The standbys that need a slot in order to be counted only once.
@@ -34,14 +35,14 @@ fn counted_standbys(site: &Site) -> BTreeSet<u8> {
     }
 }
 
-/// Whether this entry of `pg_replslot` is the slot of one of the cluster's standbys.
+/// Returns whether this entry of `pg_replslot` belongs to one of the cluster's standbys.
 pub(super) fn is_of_standby(slot: &Path) -> bool {
     let name = slot.file_name().unwrap_or_default();
     !nodes_in(&name.to_string_lossy()).is_empty()
 }
 
 impl DatabaseCopy {
-    /// The names of the failover slots that would outlast a promotion, with spaces between them.
+    /// Returns the space-separated names of the failover slots that would survive a promotion.
     pub(super) fn failover_slots(&mut self, running: &Running) -> Result<String, Trouble> {
         let rows = self.ask(running, SLOTS)?;
         let names = rows
@@ -50,7 +51,7 @@ impl DatabaseCopy {
         Ok(Vec::from_iter(names).join(" "))
     }
 
-    /// A warning for each failover slot of the primary that this standby has no copy of.
+    /// Returns a warning for each of the primary's failover slots that this standby lacks.
     pub(super) fn lacking_slots(
         &mut self,
         site: &Site,
@@ -98,7 +99,7 @@ impl DatabaseCopy {
         let mut names = Vec::new();
         for node in wanted {
             let (slot, reserves_log) = (name(node), awaited.contains(&node));
-            // The answer has no row if there is no room for the slot.
+            // The query returns no row if all slots are taken.
             let sql = format!(
                 "SELECT CASE WHEN bool_or(slot_name = '{slot}') THEN 'exists' \
                  ELSE pg_create_physical_replication_slot('{slot}', {reserves_log})::text END \
@@ -114,7 +115,7 @@ impl DatabaseCopy {
         Ok(setup.set("slots", Some(&names.join(" ")))? || has_changed)
     }
 
-    /// A warning if `keep_slots` found no room for a slot that a standby needs.
+    /// Returns a warning if `reconcile_slots` could not create a slot that a standby needs.
     pub(super) fn slot_shortage(&self, site: &Site) -> Option<String> {
         let note = |name| files::read(&self.server.folder.join(name));
         let mut needed = counted_standbys(site);
@@ -139,7 +140,7 @@ impl DatabaseCopy {
         settings
     }
 
-    /// Lets a running standby take up or leave its slot. Has that changed its settings?
+    /// Makes a running standby start or stop using its slot. Returns whether its settings changed.
     pub(super) fn use_slot(&self, site: &Site) -> Result<bool, Trouble> {
         let is_known = site
             .primary()

@@ -21,7 +21,8 @@ const LONG_HEADER: u16 = 2;
 const OVERWRITES: u16 = 8;
 const SHORT_BYTES: u64 = 24;
 const LONG_BYTES: u64 = 40;
-/// A record begins with its length, and has the previous record, its kind and its checksum here.
+/// The size of a record header, which starts with the record's length, and the offsets of its back
+/// pointer, kind and checksum.
 const RECORD_BYTES: usize = 24;
 const PREVIOUS_AT: usize = 8;
 const KIND_AT: usize = 16;
@@ -37,7 +38,7 @@ pub(super) struct Sizes {
 }
 
 impl Sizes {
-    /// The timeline and the first position of the segment with this name.
+    /// Parses a segment's file name into its timeline and first position.
     pub(super) fn segment_named(self, name: &str) -> Option<(u32, u64)> {
         let part = |at: usize| u32::from_str_radix(name.get(at..at + 8)?, 16).ok();
         let (high, low) = (u64::from(part(8)?), u64::from(part(16)?));
@@ -64,8 +65,8 @@ pub(super) struct Point {
     pub(super) timeline: u32,
 }
 
-/// The end of the last whole record that follows `from`, on no higher timeline than `highest`.
-/// `is_record`: a record is known to begin there.
+/// Returns the end of the last complete record after `from`, on a timeline no higher than
+/// `highest`. `is_record` means that a record is known to begin at `from`.
 pub(super) fn end(
     folder: &Path,
     sizes: Sizes,
@@ -90,7 +91,7 @@ pub(super) fn end(
     };
     let (mut end, mut previous) = (from, None);
     while let Some(record) = log.record(end.position) {
-        // Behind the end, a recycled segment still has whole records of its earlier use.
+        // Past the end, a recycled segment still has valid records from its earlier use.
         let follows = match previous {
             Some(previous) => record.previous == previous,
             None => is_record || log.ends_at(record.previous, from),
@@ -104,7 +105,7 @@ pub(super) fn end(
     end
 }
 
-/// The first position of the oldest segment in this folder.
+/// Returns the first position of the oldest segment in `directory`.
 pub(super) fn beginning(folder: &Path, sizes: Sizes) -> Option<u64> {
     let entries = std::fs::read_dir(folder).ok()?.flatten();
     let named = entries.filter_map(|one| sizes.segment_named(&one.file_name().to_string_lossy()));
@@ -114,14 +115,14 @@ pub(super) fn beginning(folder: &Path, sizes: Sizes) -> Option<u64> {
 struct Record {
     start: u64,
     end: u64,
-    /// The start of the record before it.
+    /// The start of the previous record.
     previous: u64,
 }
 
 struct Log {
     sizes: Sizes,
     segments: BTreeMap<(u64, u32), PathBuf>,
-    /// A segment, by its first position.
+    /// The open segment and its first position.
     open: Option<(u64, File)>,
     timeline: u32,
     page: Vec<u8>,
@@ -160,8 +161,8 @@ impl Log {
         Some(())
     }
 
-    /// The flags of the loaded page, the length of its header, and what is left of the record that
-    /// it continues.
+    /// Returns the loaded page's flags, its header length, and the remaining length of the record
+    /// that it continues.
     fn header(&self) -> Option<(u16, u64, u32)> {
         let flags = u16::from_ne_bytes(bytes(&self.page, 2)?);
         let is_long = flags & LONG_HEADER != 0;
@@ -169,8 +170,8 @@ impl Log {
         Some((flags, length, u32::from_ne_bytes(bytes(&self.page, 16)?)))
     }
 
-    /// Whether the record that starts here can be the one that ends at this point. A record from
-    /// an earlier use of a segment points back by more than a segment.
+    /// Returns whether the record at `start` can be the one that ends at `end`. A record from an
+    /// earlier use of a segment points back by more than a segment.
     fn ends_at(&mut self, start: u64, end: Point) -> bool {
         let Some(distance) = end.position.checked_sub(start) else {
             return false;
@@ -184,7 +185,7 @@ impl Log {
         record.is_some_and(|record| record.end == end.position)
     }
 
-    /// The record at this position, if it is whole.
+    /// Reads the record at position `at`, if it is complete and valid.
     fn record(&mut self, mut at: u64) -> Option<Record> {
         let page = self.sizes.page;
         'record: loop {
@@ -234,7 +235,7 @@ impl Log {
     }
 }
 
-/// A position as PostgreSQL prints it, such as `1/A0000D8`.
+/// Parses a position as PostgreSQL prints it, such as `1/A0000D8`.
 pub(super) fn position(text: &str) -> Option<u64> {
     let (high, low) = text.split_once('/')?;
     let part = |text| u32::from_str_radix(text, 16).ok().map(u64::from);
@@ -250,7 +251,8 @@ mod tests {
         segment: 512,
     };
 
-    /// One segment at position 512 with records of these lengths, and the end of each.
+    /// Builds a segment at position 512 with records of these lengths. Also returns the end of
+    /// each.
     fn segment(lengths: &[usize]) -> (Vec<u8>, Vec<u64>) {
         let (mut log, mut ends, mut previous) = (Vec::new(), Vec::new(), 0u64);
         for length in lengths {

@@ -11,17 +11,18 @@ use std::time::{Duration, Instant};
 
 const ANSWER: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
 
-/// Connections that have sent nothing yet. Beyond this number the oldest is closed, so idle ones cannot keep a check out.
+/// Maximum number of idle connections. Beyond it the oldest is closed, so idle ones cannot block a
+/// check.
 const WAITING_MAX: usize = 64;
-/// A connection that sends nothing is closed after this.
+/// How long an idle connection stays open.
 const IDLE_MAX: Duration = Duration::from_secs(5);
 const LOOK_EVERY_MS: u16 = 1000;
-/// A socket that is shut down is always ready, and must not keep a processor busy.
+/// A pause that avoids spinning on a shut-down socket, which is always ready.
 const SHUT_PAUSE: Duration = Duration::from_millis(20);
 
-/// The port is closed when this is dropped.
+/// The handle of the responding thread. Dropping it closes the port.
 pub(super) struct Answers {
-    /// Its end ends the thread.
+    /// Closing this socket stops the thread.
     leash: Option<UnixStream>,
     thread: Option<JoinHandle<()>>,
 }
@@ -69,7 +70,7 @@ fn serve(listener: &Socket, leash: &UnixStream) {
                 waiting.push_back((connection, Instant::now()));
             }
             Err(error) if error.kind() != io::ErrorKind::WouldBlock => {
-                // A connection from before the freeze gets no answer either.
+                // Connections from before the freeze get no response either.
                 waiting.clear();
                 std::thread::sleep(SHUT_PAUSE);
             }

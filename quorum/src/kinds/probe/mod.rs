@@ -1,7 +1,9 @@
-//! A TCP port that answers only on the node that runs its group: `port=61000`. Load balancers find the service by it.
+//! A TCP port that responds only on the node that runs its group: `port=61000`. Load balancers use
+//! it to find the service.
 //!
-//! The worker has the listening socket. The kernel would go on accepting connections on it while the worker is frozen, so the monitor
-//! borrows that socket and shuts it down: from then on every connection is reset. To restore it, the monitor listens on it again.
+//! The worker owns the listening socket. The kernel would keep accepting connections while the
+//! worker is frozen, so the monitor duplicates the socket and shuts it down, after which every
+//! connection is reset. To restore the port, the monitor listens on the socket again.
 
 mod answers;
 
@@ -16,15 +18,16 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr};
 use std::num::NonZeroU16;
 use std::os::fd::AsRawFd;
 
-/// Where the notes of probes are. Each names the worker's process, its descriptor of the socket, and that socket's inode.
+/// The directory for the notes about probes. Each note has the worker's PID, and the socket's
+/// descriptor and inode.
 const FOLDER: &str = "probes";
 
 const BACKLOG: i32 = 128;
 
-/// A resource for the port in the parameter `port`.
+/// Creates a resource for the port in the parameter `port`.
 ///
 /// # Errors
-/// When that is no port, `address` is no address, or a parameter is unknown.
+/// Fails if `port` or `address` is invalid, or a parameter is unknown.
 pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     let mut parameters = place.parameters.clone();
     let port = parameters.remove("port").unwrap_or_default();
@@ -51,7 +54,7 @@ struct Probe {
     port: u16,
     address: Option<IpAddr>,
     note: Note,
-    /// Only in the worker.
+    /// The responding thread, which exists only in the worker.
     answers: Option<Answers>,
 }
 
@@ -68,7 +71,8 @@ impl Probe {
         Ok(socket)
     }
 
-    /// The socket is noted before it listens, so there is no moment at which it could not be silenced.
+    /// Opens the port. The socket is recorded before it listens, so it can be silenced at any
+    /// moment.
     fn open(&self) -> io::Result<Socket> {
         let socket = match self.address {
             Some(address) => self.bind(address),
@@ -80,13 +84,13 @@ impl Probe {
         self.note
             .put(Stage::Acts, &noted)
             .map_err(io::Error::other)?;
-        // A kernel or a security policy that forbids this shows now, and not when the lease ends.
+        // If the kernel or a security policy forbids this, fail now and not when the lease expires.
         self.borrow()?;
         socket.listen(BACKLOG)?;
         Ok(socket)
     }
 
-    /// The worker's socket; none when the worker or the socket is gone.
+    /// Duplicates the worker's socket. Returns `None` if the worker or the socket is gone.
     fn borrow(&self) -> io::Result<Option<Socket>> {
         let noted = self.note.detail();
         let [process, descriptor, inode] = noted.split(' ').collect::<Vec<_>>()[..] else {
@@ -102,7 +106,7 @@ impl Probe {
             Err(Errno::SRCH | Errno::BADF) => return Ok(None),
             borrowed => borrowed?,
         };
-        // Another process may have that number by now.
+        // The PID may have been reused.
         let found = rustix::fs::fstat(&borrowed)?.st_ino;
         Ok((found.to_string() == inode).then(|| borrowed.into()))
     }
@@ -154,7 +158,8 @@ impl Kind for Probe {
 
     fn restore(&mut self) -> Outcome {
         let socket = self.borrow();
-        // A second shutdown leaves flags that every new connection would inherit. Only the shutdown of a listener clears them.
+        // A second shutdown leaves flags that every new connection would inherit. Only the shutdown
+        // of a listener clears them.
         let open = |socket: Socket| {
             socket.listen(BACKLOG)?;
             socket.shutdown(Shutdown::Both)?;

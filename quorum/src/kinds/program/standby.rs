@@ -1,5 +1,5 @@
-//! The standby part of a type of others: the actions `current`, `create`, `follow`, `demote`, `await`
-//! and `lost` of its program.
+//! The standby part of a third-party type: its program's actions `current`, `create`, `follow`,
+//! `demote`, `await` and `lost`.
 
 use super::{Program, status};
 use crate::kinds::standby::{
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The answer to `current`.
+/// The reply to `current`.
 #[derive(Deserialize)]
 pub(super) struct Described {
     data: Content,
@@ -47,7 +47,7 @@ pub(in crate::kinds) fn standby(place: Place) -> Result<Box<dyn Standby>, Troubl
 }
 
 impl Program {
-    /// Calls an action with these further fields in its input.
+    /// Runs an action with additional input fields.
     fn tell(
         &mut self,
         action: &str,
@@ -91,7 +91,8 @@ impl Standby for Program {
         let mut sight = Sight::new(data, copy.role);
         let reached = |percent: f32| (0..=1000).rfind(|part| f32::from(*part) <= percent * 10.0);
         sight.filled = copy.percent.and_then(reached);
-        // The note is written before `await` and after `lost`, so it lists all that writes may wait for.
+        // The note is written before `await` and after `lost`, so it lists every copy that writes
+        // may wait for.
         let (awaited, confirmed) = awaited::read(folder(&self.place)?);
         let others = copy.others.keys().chain(&awaited);
         for node in others.filter(|_| copy.role == Stand::Primary) {

@@ -1,4 +1,4 @@
-//! The copies that a primary was asked to wait for, for types that are not asked about it.
+//! Records which copies a primary must wait for, for types that cannot be queried about it.
 
 use super::files;
 use crate::kinds::Outcome;
@@ -8,7 +8,7 @@ use std::path::Path;
 /// The first line of a note whose change has not been confirmed.
 const CHANGING: &str = "(changing)";
 
-/// What [`note`] was last given.
+/// Returns the values that were last passed to [`note`].
 pub(in crate::kinds) fn read(folder: &Path) -> (BTreeSet<String>, bool) {
     let text = files::read(&folder.join("awaited")).unwrap_or_default();
     let nodes = text.lines().filter(|line| *line != CHANGING);

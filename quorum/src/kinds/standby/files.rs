@@ -1,4 +1,4 @@
-//! The small files in which copies keep their state. A reader finds a whole file or the previous one.
+//! The small files in which copies keep their state. They are replaced atomically.
 
 use crate::kinds::{Outcome, Trouble};
 use std::fs::{self, File, OpenOptions, Permissions};
@@ -6,16 +6,16 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, fchown};
 use std::path::Path;
 
-/// No such file is longer; the longest is a copy of `pg_hba.conf`.
+/// Maximum file size in bytes. The largest file is a copy of `pg_hba.conf`.
 const BYTES_MAX: u64 = 4 << 20;
 const PRIVATE: u32 = 0o600;
 
-/// Names the file in an error.
+/// Returns a function that adds `path` to an I/O error.
 pub(crate) fn at(path: &Path) -> impl Fn(io::Error) -> Trouble {
     move |error| Trouble(format!("{}: {error}", path.display()))
 }
 
-/// Its text, unless it is missing or unreadable.
+/// Returns the file's text, or `None` if it is missing or unreadable.
 pub(crate) fn read(path: &Path) -> Option<String> {
     let mut text = Vec::new();
     let mut file = File::open(path).ok()?.take(BYTES_MAX);
@@ -23,12 +23,12 @@ pub(crate) fn read(path: &Path) -> Option<String> {
     Some(String::from_utf8_lossy(&text).into_owned())
 }
 
-/// Writes a file that only this user can read.
+/// Writes a file that only the current user can read.
 pub(crate) fn put(path: &Path, text: &str) -> Outcome {
     write(path, text, None, false, PRIVATE).map_err(at(path))
 }
 
-/// Writes a file that only that user can read.
+/// Writes a file that only `user` can read.
 pub(crate) fn put_for(path: &Path, text: &str, user: u32) -> Outcome {
     write(path, text, Some(user), false, PRIVATE).map_err(at(path))
 }
@@ -38,7 +38,8 @@ pub(crate) fn keep(path: &Path, text: &str) -> Outcome {
     write(path, text, None, true, PRIVATE).map_err(at(path))
 }
 
-/// The same with this mode. On a full disk the file is overwritten in place, if it does not grow.
+/// Like `put_durably`, with the given mode. On a full disk the file is overwritten in place, if it
+/// does not grow.
 pub(crate) fn keep_even_if_full(path: &Path, text: &str, mode: u32) -> Outcome {
     let written = write(path, text, None, true, mode).or_else(|error| {
         let length = path.metadata().map_or(0, |file| file.len());
@@ -63,7 +64,7 @@ fn write(
     mode: u32,
 ) -> io::Result<()> {
     let new = path.with_extension(format!("{}.new", std::process::id()));
-    // The folder may belong to another user, who must not redirect this write by a link.
+    // The directory may belong to another user, who must not redirect this write with a symlink.
     let _was_gone = fs::remove_file(&new);
     let mut options = OpenOptions::new();
     let mut file = options
@@ -102,13 +103,13 @@ pub(crate) fn forget(path: &Path) -> Outcome {
     path.parent().map_or(Ok(()), sync)
 }
 
-/// Makes the entries of a folder durable.
+/// Makes a directory's entries durable.
 pub(crate) fn sync(folder: &Path) -> Outcome {
     let synced = File::open(folder).and_then(|folder| folder.sync_all());
     synced.map_err(at(folder))
 }
 
-/// Makes a folder and those above it, which every user may enter whatever the umask is.
+/// Creates a directory and its parents, accessible to all users regardless of the umask.
 pub(crate) fn make_folder(folder: &Path) -> Outcome {
     if folder.is_dir() {
         return Ok(());

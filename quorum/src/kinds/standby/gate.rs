@@ -2,14 +2,16 @@
 //! allows it. A type that starts closed waits a second time before it opens, and again at the end
 //! of its stop.
 //!
-//! | file in the resource's folder | written by | content |
+//! The two communicate through these files in the resource's directory:
+//!
+//! | file | writer | content |
 //! |---|---|---|
-//! | `wish` | the worker | its assignment, and a text that no other start has |
-//! | `answer` | the service | that wish, and on the next line `yes`, `force` or `no` with a reason |
-//! | `progress` | the worker | that wish, and `starting`, `running` or `stopped` |
-//! | `leave` | the service | that wish, and `open`, `finish` or `no` with a reason |
-//! | `unstarted` | the worker | the last start that was allowed has failed before any write |
-//! | `key` | the service | an assignment, and the password of its standbys |
+//! | `wish` | worker | the request: its assignment, and a text unique to this start |
+//! | `answer` | service | the request, and on the next line `yes`, `force` or `no` with a reason |
+//! | `progress` | worker | the request, and `starting`, `running` or `stopped` |
+//! | `leave` | service | the request, and `open`, `finish` or `no` with a reason |
+//! | `unstarted` | worker | marks that the last allowed start failed before any write |
+//! | `key` | service | an assignment, and the password of its standbys |
 
 use super::{files, folder};
 use crate::kinds::{Kind, Outcome, Place, Ring, Trouble};
@@ -22,7 +24,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(2);
 /// A stop waits this long for the record of its last position.
 const FINISH_WITHIN: Duration = Duration::from_secs(2);
 
-/// What the service answers.
+/// The service's reply to a promotion request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Verdict<'a> {
     Yes,
@@ -31,7 +33,7 @@ pub(crate) enum Verdict<'a> {
     No(&'a str),
 }
 
-/// What the service allows a type that starts closed.
+/// The next step that the service permits for a type that starts closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Leave<'a> {
     Open,
@@ -39,23 +41,23 @@ pub(crate) enum Leave<'a> {
     No(&'a str),
 }
 
-/// The wish of the worker that runs under this assignment.
+/// Returns the promotion request of the worker that runs under `assignment`.
 pub(crate) fn wish(folder: &Path, assignment: &str) -> Option<String> {
     let wish = files::read(&folder.join("wish"))?;
     (wish.split(' ').next() == Some(assignment)).then_some(wish)
 }
 
-/// Whether this wish has no answer yet.
+/// Returns whether the request has no reply yet.
 pub(crate) fn is_open(folder: &Path, wish: &str) -> bool {
     answer_to(folder, wish).is_none()
 }
 
-/// Whether the worker with this wish knows closed starts.
+/// Returns whether the requesting worker supports closed starts.
 pub(crate) fn can_start_closed(folder: &Path, wish: &str) -> bool {
     said(folder, "progress", wish).is_some()
 }
 
-/// How far the worker is. `own` is its wish, if that is of the present assignment.
+/// Returns the worker's phase. `own` is its request, if that belongs to the current assignment.
 pub(crate) fn phase(folder: &Path, own: Option<&String>, starts_closed: bool) -> Phase {
     if !starts_closed {
         let is_unstarted = folder.join("unstarted").exists();
@@ -77,18 +79,19 @@ pub(crate) fn phase(folder: &Path, own: Option<&String>, starts_closed: bool) ->
     }
 }
 
-/// Whether the present worker has started its primary closed, and that has come to run.
+/// Returns whether the current worker's closed start has reached the running state.
 pub(crate) fn has_run(folder: &Path) -> bool {
     let wish = files::read(&folder.join("wish")).unwrap_or_default();
     said(folder, "progress", &wish).is_some_and(|progress| progress != "starting")
 }
 
-/// Everything that the worker has told the service. It changes when the worker begins to wait.
+/// Returns everything that the worker has written for the service. It changes when the worker
+/// begins to wait.
 pub(crate) fn requests(folder: &Path) -> [Option<String>; 2] {
     ["wish", "progress"].map(|name| files::read(&folder.join(name)))
 }
 
-/// Lets the worker with this wish go on.
+/// Sends a permission, or a refusal, to the waiting worker.
 pub(crate) fn leave(folder: &Path, wish: &str, leave: Leave<'_>) -> Outcome {
     let text = match leave {
         Leave::Open => format!("{wish}\nopen"),
@@ -98,13 +101,14 @@ pub(crate) fn leave(folder: &Path, wish: &str, leave: Leave<'_>) -> Outcome {
     files::put(&folder.join("leave"), &text)
 }
 
-/// Notes the worker's progress, and returns its wish.
+/// Records the worker's progress, and returns its request.
 fn report(folder: &Path, progress: &str) -> Result<String, Trouble> {
     let wish = files::read(&folder.join("wish")).unwrap_or_default();
     files::put(&folder.join("progress"), &format!("{wish}\n{progress}")).map(|()| wish)
 }
 
-/// The worker's closed primary runs. Waits until the service has opened it, while `lives` succeeds.
+/// Reports that the closed primary runs, and waits until the service has opened it. Fails if
+/// `check_alive` does.
 pub(in crate::kinds) fn await_opening(folder: &Path, lives: &dyn Fn() -> Outcome) -> Outcome {
     let wish = report(folder, "running")?;
     loop {
@@ -117,7 +121,7 @@ pub(in crate::kinds) fn await_opening(folder: &Path, lives: &dyn Fn() -> Outcome
     }
 }
 
-/// The worker's primary has stopped. Gives the service time to record how far it has come.
+/// Reports that the primary has stopped, and gives the service time to record its final position.
 pub(in crate::kinds) fn await_finish(folder: &Path) -> Outcome {
     let (wish, began) = (report(folder, "stopped")?, Instant::now());
     while said(folder, "leave", &wish).is_some_and(|leave| leave == "open")
@@ -128,12 +132,12 @@ pub(in crate::kinds) fn await_finish(folder: &Path) -> Outcome {
     Ok(())
 }
 
-/// The worker's start has failed, and has certainly written nothing.
+/// Records that the start failed and certainly wrote nothing.
 pub(in crate::kinds) fn note_unstarted(folder: &Path) -> Outcome {
     files::put(&folder.join("unstarted"), "")
 }
 
-/// Answers a wish.
+/// Replies to a promotion request.
 pub(crate) fn answer(folder: &Path, wish: &str, verdict: Verdict<'_>) -> Outcome {
     files::remove(&folder.join("unstarted"))?;
     let text = match verdict {
@@ -148,14 +152,14 @@ fn answer_to(folder: &Path, wish: &str) -> Option<String> {
     said(folder, "answer", wish)
 }
 
-/// What this file says about this wish.
+/// Returns the value in `file`, if it refers to `request`.
 fn said(folder: &Path, file: &str, wish: &str) -> Option<String> {
     let text = files::read(&folder.join(file))?;
     let (about, said) = text.split_once('\n')?;
     (about == wish).then(|| said.to_owned())
 }
 
-/// Whether the last promotion that was allowed is an operator's choice.
+/// Returns whether an operator forced the last allowed promotion.
 pub(crate) fn is_forced(folder: &Path) -> bool {
     files::read(&folder.join("answer")).is_some_and(|answer| answer.ends_with("\nforce"))
 }
@@ -167,7 +171,7 @@ pub(crate) fn key(folder: &Path, assignment: &str) -> Option<String> {
     (of == assignment).then(|| key.to_owned())
 }
 
-/// Sets that password.
+/// Sets the password of the standbys under this assignment.
 pub(crate) fn set_key(folder: &Path, assignment: &str, key: &str) -> Outcome {
     files::put(&folder.join("key"), &format!("{assignment} {key}"))
 }
@@ -188,7 +192,7 @@ impl Gated {
         }
     }
 
-    /// Waits for the answer. The worker's own time limit ends a wait that is too long.
+    /// Requests the promotion and waits for the reply. The worker's own timeout limits the wait.
     fn pass(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
         let folder = folder(&self.place)?;
         files::make_folder(folder)?;
@@ -255,7 +259,7 @@ impl Kind for Gated {
         self.inner.restore()
     }
 
-    /// A start that never passed the gate has left nothing. What is there then is the standby's.
+    /// Clears only after a start that passed the gate. Otherwise any state belongs to the standby.
     fn clear(&mut self) -> Outcome {
         let folder = folder(&self.place)?;
         let wish = files::read(&folder.join("wish")).unwrap_or_default();

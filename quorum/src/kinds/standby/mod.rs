@@ -1,13 +1,14 @@
 //! The standby part of a type: what each node does with its copy of a replicated resource.
 //!
 //! ```text
-//!   service ──► Standby     look, create, follow, part, wait_for, open    on every node with a copy
+//!   service ──► Standby  inspect, create, follow, part, wait_for, open  (every node with a copy)
 //!      │ gate
-//!   worker ───► Kind        start (promote), check, stop (demote)         on the node that has the group
+//!   worker ───► Kind     start (promote), check, stop (demote)          (the group's node)
 //! ```
 //!
-//! A [`Standby`] only acts; [`quorum_core::copies::Steward`] decides. It runs outside the group, so it
-//! is not frozen with it, and it keeps its state in files, so the service can restart at any time.
+//! A [`Standby`] only acts; [`quorum_core::copies::Steward`] decides. The standby part runs outside
+//! the group, so it is not frozen with the group. It keeps its state in files, so the service can
+//! restart at any time.
 
 pub(super) mod awaited;
 pub(crate) mod files;
@@ -28,19 +29,20 @@ use std::time::Duration;
 pub(crate) struct Peer {
     pub(crate) name: String,
     pub(crate) number: u8,
-    /// The addresses at which the cluster reaches it.
+    /// The addresses at which the cluster reaches the node.
     pub(crate) addresses: Vec<IpAddr>,
-    /// It is heard, and is not leaving.
+    /// The node is reachable and is not leaving.
     pub(crate) is_present: bool,
-    /// It reports that all its copies follow the present primary.
+    /// The node reports that all its copies follow the current primary.
     pub(crate) is_following: bool,
-    /// Writes never wait for it.
+    /// Writes never wait for this node.
     pub(crate) is_asynchronous: bool,
-    /// What its copies have reported, by their resources.
+    /// The facts that the node's copies have published, by resource.
     pub(crate) facts: BTreeMap<String, Facts>,
 }
 
-/// What a copy lets the other copies of its resource know. The values may be secret.
+/// Key-value pairs that a copy publishes to the other copies of its resource. The values may be
+/// secret.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct Facts(BTreeMap<String, String>);
 
@@ -65,7 +67,7 @@ impl Peer {
         self.facts.get(resource)?.0.get(name).map(String::as_str)
     }
 
-    /// Its address in this network, or its first one.
+    /// Returns the node's address in `network`, or its first address if `network` is `None`.
     pub(super) fn address(
         &self,
         network: Option<quorum_core::views::Prefix>,
@@ -90,19 +92,19 @@ pub(crate) struct Site {
     pub(crate) has_record: bool,
     /// This node's copies are current, and the primary is open.
     pub(crate) is_confirmed: bool,
-    /// No node runs a program of a lower protocol level than 3.
+    /// All nodes support protocol level 3.
     pub(crate) has_level_three: bool,
-    /// The group is from before that level, and keeps the defaults that it had then.
+    /// The group predates protocol level 3, and keeps its earlier defaults.
     pub(crate) keeps_earlier_defaults: bool,
-    /// No write is acknowledged that only one copy has.
+    /// A write is never acknowledged while only one copy has it.
     pub(crate) is_strict: bool,
     pub(crate) me: Peer,
-    /// The others, those with current copies first.
+    /// The other nodes, those with current copies first.
     pub(crate) peers: Vec<Peer>,
 }
 
 impl Site {
-    /// The other node that has the group.
+    /// Returns the peer that has the group, if any.
     pub(crate) fn primary(&self) -> Option<&Peer> {
         let holder = self.holder.as_ref()?;
         self.peers.iter().find(|peer| peer.name == *holder)
@@ -112,13 +114,13 @@ impl Site {
 /// A start of this node's copy as the primary.
 #[derive(Debug)]
 pub(crate) struct Promotion<'a> {
-    /// The copies that its writes wait for.
+    /// The copies that the primary's writes wait for.
     pub(crate) awaited: &'a BTreeSet<String>,
     /// An operator has chosen this copy.
     pub(crate) is_forced: bool,
-    /// The operator has put a backup in its place.
+    /// The operator has replaced this copy with a backup.
     pub(crate) is_restored: bool,
-    /// A name that no other start has.
+    /// A unique identifier of this start.
     pub(crate) name: u64,
     /// The mark in the record.
     pub(crate) mark: Option<&'a Mark>,
@@ -128,7 +130,7 @@ pub(crate) struct Promotion<'a> {
 #[derive(Debug)]
 pub(crate) struct Source<'a> {
     pub(crate) peer: &'a Peer,
-    /// The password that it has made for its standbys.
+    /// The password that the primary has created for its standbys.
     pub(crate) key: &'a str,
     /// An operator has accepted a loss since this copy last followed, so their histories may differ
     /// in ways that they cannot detect.
@@ -136,11 +138,11 @@ pub(crate) struct Source<'a> {
     /// Nothing of this copy may be kept: the primary was restored, or an operator has asked for
     /// that.
     pub(crate) is_void: bool,
-    /// Its history, unless its type or its program keeps none.
+    /// The primary's history, unless its type or qctl version keeps none.
     pub(crate) lineage: Option<&'a Lineage>,
 }
 
-/// What a copy does.
+/// The role of a copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Stand {
@@ -150,29 +152,30 @@ pub(crate) enum Stand {
     Primary,
 }
 
-/// How this node's copy is.
+/// The observed state of this node's copy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Sight {
     pub(crate) data: Data,
     pub(crate) stand: Stand,
-    /// Of a primary, and of a copy that stays connected between two primaries: the other copies.
+    /// The links to the other copies, for a primary or a copy that stays connected between two
+    /// primaries.
     pub(crate) links: BTreeMap<String, Link>,
-    /// Of a standby that is being filled: how far it is, in thousandths.
+    /// The progress of a standby's fill, in thousandths.
     pub(crate) filled: Option<u16>,
-    /// Its history.
+    /// The copy's history.
     pub(crate) lineage: Option<Lineage>,
     pub(crate) timeline: Option<u32>,
-    /// It has been running since it followed an open primary as a current copy.
+    /// The copy has run continuously since it followed an open primary as a current copy.
     pub(crate) is_vouched: bool,
-    /// Of a primary: how far each other copy has replayed, and how many bytes that is behind.
+    /// For a primary, each other copy's replay position and its lag in bytes.
     pub(crate) replayed: BTreeMap<String, (u64, u64)>,
-    /// Of a primary whose writes wait for only some of the awaited copies: for how many.
+    /// How many awaited copies must acknowledge a primary's write, if not all.
     pub(crate) acks: Option<usize>,
-    /// Why it is not to be called current, whatever the record says.
+    /// Why the copy must not count as current, whatever the record says.
     pub(crate) flaw: Option<String>,
-    /// What makes the group unhealthy.
+    /// Problems that make the group unhealthy.
     pub(crate) faults: Vec<String>,
-    /// What else an operator should know.
+    /// Other warnings for the operator.
     pub(crate) warnings: Vec<String>,
     pub(crate) facts: Facts,
 }
@@ -197,43 +200,44 @@ impl Sight {
     }
 }
 
-/// Hears what a long action is doing, and how far it is in thousandths. An error ends the action.
+/// Receives a long action's current step and its progress in thousandths. Returning an error aborts
+/// the action.
 pub(crate) type Progress<'a> = dyn FnMut(&str, Option<u16>) -> Outcome + 'a;
 
 /// One copy of one resource. Every action may be repeated.
 pub(crate) trait Standby {
-    /// How it is. An error means that nothing can be concluded now.
+    /// Returns the copy's state. An error means that the state is currently unknown.
     fn look(&mut self, site: &Site) -> Result<Sight, Trouble>;
 
-    /// Whether its primary can run without admitting clients, until [`Self::open`].
+    /// Returns whether the primary can run without admitting clients until [`Self::open`].
     fn starts_closed(&self) -> bool {
         false
     }
 
-    /// The next look has to read the data itself. If the resource `is_wanted` here, whatever
-    /// somebody else runs on that data is ended.
+    /// Makes the next inspection read the data instead of a cache. If the resource `is_wanted`
+    /// here, also stops any foreign process that runs on the data.
     fn refresh(&mut self, _is_wanted: bool) -> Outcome {
         Ok(())
     }
 
-    /// Makes the first data of a new resource.
+    /// Creates the initial data of a new resource.
     fn create(&mut self, site: &Site, progress: &mut Progress<'_>) -> Outcome;
 
-    /// Makes it a standby of that primary.
+    /// Makes the copy a standby of `source`.
     fn follow(&mut self, site: &Site, source: &Source<'_>, progress: &mut Progress<'_>) -> Outcome;
 
-    /// Makes it a standby of that primary as it is, or keeps it one.
+    /// Makes or keeps the copy a standby of the source, with its data as it is.
     fn continue_with(&mut self, _site: &Site, _source: &Source<'_>) -> Outcome {
         Ok(())
     }
 
-    /// Drops its connections, so that it confirms no more writes, and ends a primary that is left.
+    /// Disconnects the copy so that it acknowledges no more writes, and stops any leftover primary.
     fn part(&mut self, site: &Site) -> Outcome;
 
-    /// Makes writes wait for exactly these copies. Nothing of it may take effect after it returns.
+    /// Makes writes wait for exactly these copies. The change must be complete when this returns.
     fn wait_for(&mut self, site: &Site, nodes: &BTreeSet<String>) -> Outcome;
 
-    /// Makes writes wait for any so many of these copies, or for all if the type cannot do that.
+    /// Makes writes wait for any `acks` of these copies, or for all if the type cannot do that.
     fn wait_for_any(&mut self, site: &Site, nodes: &BTreeSet<String>, _acks: usize) -> Outcome {
         self.wait_for(site, nodes)
     }
@@ -248,53 +252,53 @@ pub(crate) trait Standby {
         Ok(())
     }
 
-    /// Its primary has just stopped for a move. It may get ready for [`Self::continue_with`], but
-    /// has to stay apart and keep all its data.
+    /// Called when this node's primary has just stopped for a move. The copy may prepare for
+    /// [`Self::continue_with`], but must stay disconnected and keep all its data.
     fn warm_up(&mut self, _site: &Site) -> Outcome {
         Ok(())
     }
 
-    /// No node has the group, so a copy that is apart need not keep running.
+    /// Called when no node has the group, so that a disconnected copy can stop running.
     fn rest(&mut self) -> Outcome {
         Ok(())
     }
 
-    /// Called while it is the rightful primary and nothing else is to be done.
+    /// Called while the copy is the legitimate primary and no other action is due.
     fn tend(&mut self, _site: &Site) -> Outcome {
         Ok(())
     }
 
-    /// This node no longer keeps a copy. The data stays.
+    /// Stops maintaining a copy on this node. The data is kept.
     fn retire(&mut self, site: &Site) -> Outcome {
         self.part(site)
     }
 
-    /// The time between two looks at a primary.
+    /// Returns the interval between inspections of a primary.
     fn interval(&self) -> Duration {
         Duration::from_millis(100)
     }
 }
 
-/// What a node has in the place of a copy that does not exist yet.
+/// What a node found at the location of a planned copy.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Survey {
-    /// Why no copy can be made there.
+    /// Why no copy can be created there.
     pub(crate) refusal: Option<String>,
-    /// The size of its volume, which has to be the same on all nodes.
+    /// The volume's size in bytes, which must be the same on all nodes.
     pub(crate) bytes: Option<u64>,
-    /// Which data is there already. All nodes that have any must have the same.
+    /// Identifies any existing data. All nodes that have data must have the same.
     pub(crate) holds: Option<String>,
     /// If the data of one node is to be kept: whether it is this node.
     pub(crate) is_source: Option<bool>,
 }
 
-/// Whether each node of its group keeps a copy of this resource.
+/// Returns whether each node of the group keeps a copy of this resource.
 pub(crate) fn is_replicated(kind: &str, parameters: &BTreeMap<String, String>) -> bool {
     Resource::replicates(kind, parameters.get(Resource::STANDBYS).map(String::as_str))
 }
 
-/// Takes the parameter `standbys` away from those of a type of others, and returns its value.
+/// Removes `standbys=yes` from a third-party type's parameters, and returns whether it was set.
 pub(super) fn take_choice(parameters: &mut BTreeMap<String, String>) -> bool {
     // A type may have had a parameter of this name before, with other values.
     let is_chosen = parameters
@@ -306,7 +310,8 @@ pub(super) fn take_choice(parameters: &mut BTreeMap<String, String>) -> bool {
     is_chosen
 }
 
-/// The standby part of a replicated resource. `notes` is a folder of its own that outlasts a reboot.
+/// Creates the standby part of a replicated resource. `notes` is its private directory, which
+/// survives a reboot.
 pub(crate) fn open(place: Place, notes: PathBuf) -> Result<Box<dyn Standby>, Trouble> {
     match place.kind.as_str() {
         "mirror" => mirror::standby(place, notes),
@@ -316,7 +321,7 @@ pub(crate) fn open(place: Place, notes: PathBuf) -> Result<Box<dyn Standby>, Tro
     }
 }
 
-/// Looks at the place of a new copy, and changes nothing there.
+/// Inspects the location of a new copy without changing anything.
 pub(crate) fn survey(place: &Place) -> Survey {
     let found = match place.kind.as_str() {
         "mirror" => mirror::survey(place),
@@ -329,13 +334,14 @@ pub(crate) fn survey(place: &Place) -> Survey {
     })
 }
 
-/// The folder that the service and the worker of a replicated resource share until the next boot.
+/// Returns the directory that the service and a replicated resource's worker share until the next
+/// boot.
 pub(super) fn folder(place: &Place) -> Result<&Path, Trouble> {
     let missing = || Trouble("the service of this node does not keep copies: upgrade it".into());
     place.folder.as_deref().ok_or_else(missing)
 }
 
-/// The parameter of this name, read as a `T`.
+/// Parses the parameter `name` as a `T`.
 pub(super) fn parameter<T: std::str::FromStr>(
     place: &Place,
     name: &str,

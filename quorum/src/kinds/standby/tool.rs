@@ -1,4 +1,4 @@
-//! Runs a tool of DRBD or PostgreSQL to its end, and reports its progress meanwhile.
+//! Runs a DRBD or PostgreSQL tool to completion, and reports its progress.
 
 use crate::keeper::{Own, die_with_parent, unblock_signals};
 use crate::kinds::errand::{PROGRAMS, last_line};
@@ -14,12 +14,12 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-/// This much of the end of its output is read.
+/// Number of trailing output bytes that are read.
 const OUTPUT_MAX: u64 = 8 << 10;
 const REPORT_EVERY: Duration = Duration::from_millis(200);
-/// The time limit of a tool that does no long work.
+/// Timeout of a short-running tool.
 const QUICK_MAX: Duration = Duration::from_secs(60);
-/// A killed tool is gone by then, unless it hangs in the kernel.
+/// Time within which a killed tool exits, unless it is blocked in the kernel.
 const KILLED_WITHIN: Duration = Duration::from_secs(5);
 
 /// A command with a plain environment, in a process group of its own.
@@ -32,7 +32,7 @@ pub(in crate::kinds) fn command(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
-/// Runs a tool that ends soon, and returns its output.
+/// Runs a short-running tool, and returns its output.
 pub(in crate::kinds) fn quick(command: &mut Command) -> Result<String, Trouble> {
     let began = Instant::now();
     let name = name(command);
@@ -42,8 +42,8 @@ pub(in crate::kinds) fn quick(command: &mut Command) -> Result<String, Trouble> 
     })
 }
 
-/// Runs a tool, and returns the end of its output. `watch` gets its last line several times a second,
-/// and kills it by returning an error.
+/// Runs a tool, and returns the end of its output. `watch` gets its last line several times a
+/// second, and kills it by returning an error.
 pub(in crate::kinds) fn run(
     command: &mut Command,
     watch: &mut dyn FnMut(&str) -> Outcome,
@@ -54,7 +54,7 @@ pub(in crate::kinds) fn run(
     let output = File::from(output.map_err(|errno| cannot(errno.into()))?);
     command.stdout(output.try_clone().map_err(cannot)?);
     command.stderr(output.try_clone().map_err(cannot)?);
-    // The next life of the service must not find it still at work.
+    // The tool must not still be running when the service restarts.
     die_with_parent(command);
     let mut child = Own::start(command).map_err(cannot)?;
     let (pid, (ended, end)) = (child.pid(), channel());

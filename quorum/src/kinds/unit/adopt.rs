@@ -1,4 +1,4 @@
-//! A service that was the machine's own becomes the cluster's, and the machine's again.
+//! Puts a systemd service under the cluster's control, and releases it again.
 
 use super::super::handed_on::{self, HandedOn};
 use super::super::{Outcome, Trouble};
@@ -12,17 +12,18 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// Where the manager is asked. On a machine without it nobody ever answers.
+/// The directory of the system bus. Without it, systemd can never be reached.
 const BUS: &str = "/run/dbus";
-/// Whoever only wants to know what is there waits no longer for a manager that is being started anew.
+/// How long a read-only query waits for a systemd that is restarting.
 const LOOK_MAX: Duration = Duration::from_secs(5);
-/// Nothing sensible has more parts.
+/// A sanity limit on the number of a service's parts.
 const PARTS_MAX: usize = 64;
 
-/// Does this node have the service? As long as the manager cannot be asked it is taken to be there: its start finds out.
+/// Returns whether this node has the service. While systemd is unreachable the service is assumed
+/// to exist, and its start will find out.
 ///
 /// # Errors
-/// When it is there and cannot be started, or nobody can ever tell.
+/// Fails if the service exists but cannot be started, or systemd can never be reached.
 pub fn exists(unit: &str) -> Result<bool, Trouble> {
     let name = name::service(unit)?;
     let known = Systemd::connect_for(LOOK_MAX).and_then(|systemd| is_there(&systemd, &name));
@@ -32,16 +33,16 @@ pub fn exists(unit: &str) -> Result<bool, Trouble> {
     }
 }
 
-/// Does it start with this machine? A service that is not there does not.
+/// Returns whether the service starts at boot. A missing service does not.
 ///
 /// # Errors
-/// When nobody can tell.
+/// Fails if that cannot be determined.
 pub fn is_enabled(unit: &str) -> Result<bool, Trouble> {
     let (systemd, name) = (Systemd::connect()?, name::service(unit)?);
     Ok(is_there(&systemd, &name)? && boot::is_enabled(&systemd, &name)?)
 }
 
-/// Who would do the work of this service outside of it, where nothing could stop that in time?
+/// Detects whether the service delegates its work to something that could not be stopped in time.
 pub(crate) fn handed_on(unit: &str) -> Option<HandedOn> {
     let name = name::service(unit).ok()?;
     let known = handed_on::by_unit(&name);
@@ -70,7 +71,7 @@ fn is_there(systemd: &Systemd, name: &str) -> Result<bool, Why> {
             )));
         }
     }
-    // Its processes are where its own name says.
+    // Reject aliases, because the cgroup is named after the unit's primary name.
     let own = systemd.own_name(&unit)?;
     if own == name {
         return Ok(true);
@@ -80,17 +81,18 @@ fn is_there(systemd: &Systemd, name: &str) -> Result<bool, Why> {
     )))
 }
 
-/// Makes a service a resource of a group on this node: it does not start with the machine any more, and the cluster alone
-/// starts it. It goes on running if it runs. `say` tells people what has changed for them; done twice it changes nothing.
+/// Makes a service a resource of a group on this node, so that only the cluster starts it and it no
+/// longer starts at boot. A running service keeps running. `report` receives the changes for the
+/// operator. Idempotent.
 ///
 /// # Errors
-/// When there is no such service, or something else still starts it with the machine.
+/// Fails if the service does not exist, or another unit still starts it at boot.
 pub fn adopt(unit: &str, group: &str, say: &mut dyn FnMut(&str)) -> Outcome {
     let name = name::service(unit)?;
     Ok(take(&Systemd::connect()?, &name, group, say)?)
 }
 
-/// The same for somebody who asks again when there is no answer.
+/// Like `adopt`, for callers that retry when systemd does not reply.
 pub(super) fn take(
     systemd: &Systemd,
     name: &str,
@@ -104,16 +106,16 @@ pub(super) fn take(
     let mut is_new = false;
     for service in [name].into_iter().chain(parts.iter().map(String::as_str)) {
         let mut drop_in = DropIn::of_part(service, name, group);
-        // Before the link is gone: it is how systemd knows of the unit.
+        // Load the unit before removing the symlink through which systemd knows it.
         let loaded = systemd.load(service)?;
         if !drop_in.knows_own() && !name::is_socket(service) {
             if systemd.is_outdated(&loaded)? {
-                // It may still have a drop-in that is gone.
+                // The loaded unit may still include a deleted drop-in.
                 systemd.reload()?;
             }
             drop_in.know_own(systemd.own(&loaded)?);
         }
-        // Its link to the whole stays: by that it is started.
+        // A part keeps the symlink through which its parent starts it.
         let is_by_itself = service == name || boot::is_wanted(systemd, &loaded)?;
         if is_by_itself && boot::disable(systemd, service)? {
             is_new = true;
@@ -138,7 +140,7 @@ pub(super) fn take(
     }
     let noted = whole.note_parts(&parts);
     noted.map_err(|error| Why::Refused(no_drop_in(name, &error).0))?;
-    // It reads every unit of the machine anew, and each start would wait for that.
+    // A reload rereads every unit of the machine, which is too slow for each start.
     if is_new {
         systemd.reload()?;
     }
@@ -148,7 +150,8 @@ pub(super) fn take(
     Ok(())
 }
 
-/// The services that are part of this one and of those, since systemd stops them with it, and the sockets that start them.
+/// Returns the services that are transitively part of `service`, since systemd stops them with it,
+/// and the sockets that start them.
 pub(super) fn parts_of(systemd: &Systemd, service: &str) -> Result<Vec<String>, Why> {
     let mut all = vec![service.to_owned()];
     let mut sockets = Vec::new();
@@ -173,7 +176,8 @@ pub(super) fn parts_of(systemd: &Systemd, service: &str) -> Result<Vec<String>, 
     Ok(parts)
 }
 
-/// A service that nothing but its socket starts cannot listen by itself. Others may have a socket, too, and do without it.
+/// Returns the service's socket unit, if it is needed. A purely socket-activated service cannot
+/// listen on its own; others can do without their socket.
 fn socket_of(systemd: &Systemd, service: &str) -> Result<Option<String>, Why> {
     let socket = name::socket_of(service);
     let is_there = systemd.load_state(&systemd.load(&socket)?)? == "loaded";
@@ -183,15 +187,16 @@ fn socket_of(systemd: &Systemd, service: &str) -> Result<Option<String>, Why> {
     Ok(is_needed.then_some(socket))
 }
 
-/// Stops a service that runs here without its group: it ran before it was a resource, or another unit has started it.
+/// Stops a service that runs here without its group, because it ran before it became a resource or
+/// another unit started it.
 ///
 /// # Errors
-/// When it does not stop.
+/// Fails if the service does not stop.
 pub fn keep_off(unit: &str, say: &mut dyn FnMut(&str)) -> Outcome {
     let name = name::service(unit)?;
     let drop_in = DropIn::new(&name, "");
     if drop_in.is_allowed() {
-        // Its group is leaving, and its worker stops it.
+        // The group is moving away, and the worker stops the service.
         return Ok(());
     }
     let systemd = Systemd::connect()?;
@@ -215,10 +220,11 @@ pub fn keep_off(unit: &str, say: &mut dyn FnMut(&str)) -> Outcome {
     Ok(())
 }
 
-/// Makes it an ordinary service again. It goes on running if it runs, and starts with the machine only when somebody enables it.
+/// Makes the unit an ordinary service again. A running service keeps running, and it starts at boot
+/// only once it is enabled again.
 ///
 /// # Errors
-/// When systemd does not hear of it.
+/// Fails if the change cannot be applied to systemd.
 pub fn release(unit: &str) -> Outcome {
     let name = name::service(unit)?;
     let parts = DropIn::new(&name, "").parts();

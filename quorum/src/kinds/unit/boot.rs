@@ -1,4 +1,4 @@
-//! What starts with the machine, and so beside the cluster.
+//! Finds and disables units that start at boot, outside the cluster's control.
 
 use super::name;
 use super::systemd::{LoadedUnit, Systemd, Why};
@@ -6,9 +6,9 @@ use std::fs::read_dir;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// What `systemctl` itself calls for services that are only a script in /etc/init.d.
+/// The helper that `systemctl` calls for SysV scripts in /etc/init.d.
 const SYSV: &str = "/lib/systemd/systemd-sysv-install";
-/// Where such a script has a link when it starts with the machine.
+/// The directory with symlinks to the SysV scripts that start at boot.
 const SYSV_LINKS: &str = "/etc/rc5.d";
 const SYSV_SCRIPTS: &str = "/etc/init.d/";
 
@@ -19,13 +19,13 @@ pub(super) fn is_enabled(systemd: &Systemd, unit: &str) -> Result<bool, Why> {
     systemd.is_enabled(unit)
 }
 
-/// Does a part of the machine's start want this very unit?
+/// Returns whether a target wants this unit directly.
 pub(super) fn is_wanted(systemd: &Systemd, unit: &LoadedUnit) -> Result<bool, Why> {
     let wanted_by = systemd.wanted_by(unit)?;
     Ok(wanted_by.iter().any(|wanting| wanting.ends_with(".target")))
 }
 
-/// Takes the unit away from boot; did it start there?
+/// Disables the unit, and returns whether it was enabled.
 pub(super) fn disable(systemd: &Systemd, unit: &str) -> Result<bool, Why> {
     let Some(script) = script_of(systemd, unit)? else {
         return systemd.disable(unit);
@@ -43,7 +43,7 @@ pub(super) fn disable(systemd: &Systemd, unit: &str) -> Result<bool, Why> {
     }
 }
 
-/// The script in /etc/init.d that the unit was made from.
+/// Returns the script in /etc/init.d from which the unit was generated.
 fn script_of(systemd: &Systemd, unit: &str) -> Result<Option<String>, Why> {
     let source = systemd.source(&systemd.load(unit)?)?;
     Ok(source.strip_prefix(SYSV_SCRIPTS).map(str::to_owned))
@@ -55,7 +55,7 @@ fn has_link(script: &str) -> bool {
     names.any(|name| name.starts_with('S') && name.get(3..) == Some(script))
 }
 
-/// Does nothing start this one when the machine starts?
+/// Checks that nothing starts the service at boot.
 pub(super) fn starts_nothing(systemd: &Systemd, service: &str) -> Result<(), Why> {
     let Some(starter) = starter(systemd, service)? else {
         return Ok(());
@@ -64,7 +64,7 @@ pub(super) fn starts_nothing(systemd: &Systemd, service: &str) -> Result<(), Why
     Err(Why::Refused(if starter.ends_with(".target") {
         format!("{beside}, although it is disabled: remove its link in {starter}.wants")
     } else if name::is_socket(&starter) {
-        // Without that the service would run, and nobody would listen.
+        // Without `Sockets=` the service would run with no listening socket.
         let folder = Path::new("/etc/systemd/system").join(format!("{service}.d"));
         format!(
             "{beside}: `systemctl disable {starter}` first, and write [Service] and Sockets={starter} into {}/socket.conf on each node",
@@ -75,9 +75,9 @@ pub(super) fn starts_nothing(systemd: &Systemd, service: &str) -> Result<(), Why
     }))
 }
 
-/// The unit that brings this one when the machine starts, if any does: itself wanted by a target, or by what is.
+/// Returns the unit that pulls in `name` at boot, if any: a target, or a unit that a target wants.
 fn starter(systemd: &Systemd, name: &str) -> Result<Option<String>, Why> {
-    /// Whoever is wanted by so many has another trouble.
+    /// A sanity limit on the number of units searched.
     const LOOKED_AT_MAX: usize = 64;
     let mut looked_at = vec![name.to_owned()];
     let mut next = 0;

@@ -1,29 +1,33 @@
-//! What systemd is told about a service while it is a resource: files in /run, which are gone after a reboot.
+//! The systemd drop-ins of a service while it is a resource. They are in /run, so a reboot removes
+//! them.
 //!
-//! | file | what it is |
-//! |---|---|
-//! | `zz-qctl.conf` | the cluster alone starts and restarts the service, and its shutdown comes before that of `qctl.service` |
-//! | `zz-qctl-group.conf` | its control group may be divided, so that its processes can stand still below it; and a shutdown stops it only after its group has; and what else is new |
-//! | `zz-qctl.may-run` | as long as it is there the service may start |
-//! | `zz-qctl.ends-by` | the signal by which systemd asks the service to end |
-//! | `zz-qctl.parts` | the other services and the sockets that are part of this one. Their own drop-ins name its `zz-qctl.may-run` |
-//! | `zz-qctl.scopes` | the scopes into which it has put processes, each with the number of its control group |
+//! * `zz-qctl.conf`: only the cluster starts and restarts the service, and it stops before
+//!   `qctl.service`.
+//! * `zz-qctl-group.conf`: delegates the cgroup, so that the processes can be frozen in a child
+//!   cgroup; makes a shutdown stop the service only after its group; and holds all newer settings.
+//! * `zz-qctl.may-run`: the service may start only while this file exists.
+//! * `zz-qctl.ends-by`: the signal with which systemd stops the service.
+//! * `zz-qctl.parts`: the other services and sockets that are part of this service. Their drop-ins
+//!   refer to its `zz-qctl.may-run`.
+//! * `zz-qctl.scopes`: the scopes into which the service has put processes, each with its cgroup's
+//!   inode.
 //!
-//! Whoever else asks for the service, by hand or with a unit that needs it, is refused on each node that the group is not on. At a
-//! shutdown it ends before `qctl.service`, so that the node still has its right meanwhile.
+//! On nodes that do not have the group, any other attempt to start the service fails, whether
+//! manual or through a dependency. At shutdown the service stops before `qctl.service`, so the node
+//! still has its lease.
 //!
-//! An earlier version of this program may run the service, and writes the first file anew when that says anything else: so what is
-//! new stands in the second.
+//! An earlier qctl may be running the service, and rewrites the first file if its content differs.
+//! New settings therefore go into the second file.
 
 use super::name::is_socket;
 use std::fs::{create_dir_all, read_to_string, remove_dir, remove_file, write};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Where systemd looks for files that are made at run time.
+/// systemd's directory for runtime unit files.
 const RUNTIME_UNITS: &str = "/run/systemd/system";
 
-/// The last ones by name: what stands in them counts.
+/// These names sort last, so their settings override those of other drop-ins.
 const FILE: &str = "zz-qctl.conf";
 const GROUP_FILE: &str = "zz-qctl-group.conf";
 
@@ -33,7 +37,7 @@ const ENDS_BY: &str = "zz-qctl.ends-by";
 const PARTS: &str = "zz-qctl.parts";
 const SCOPES: &str = "zz-qctl.scopes";
 
-/// What every process of the service has in its environment, wherever it went.
+/// Returns the environment entry that marks every process of the service, even in another cgroup.
 pub(super) fn mark(service: &str) -> String {
     format!("QCTL_SERVICE={service}")
 }
@@ -43,20 +47,19 @@ pub(super) fn mark(service: &str) -> String {
 pub(super) struct DropIn {
     folder: PathBuf,
     text: String,
-    /// In the second file.
+    /// The marking environment entry, which is set in the second file.
     mark: String,
     own: Option<Own>,
 }
 
-/// What a service says itself. Once it has a drop-in systemd does not tell any more.
+/// A service's own settings, which systemd no longer reports once our drop-in overrides them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Own {
-    /// It divides the group itself.
+    /// Whether the service manages its own child cgroups (`Delegate=`).
     pub(super) is_divided: bool,
-    /// What becomes of it when the kernel kills one of its processes for lack of memory. systemd would have another default for a
-    /// divided group.
+    /// The service's `OOMPolicy=`, which must be preserved because delegation changes the default.
     pub(super) oom_policy: String,
-    /// It counts as ended as soon as its commands have.
+    /// Whether the service becomes inactive as soon as its commands exit.
     pub(super) is_brief: bool,
 }
 
@@ -73,21 +76,21 @@ impl Own {
              Before=qctl-shutdown.service\n\
              [Service]\n";
         let Self { oom_policy, .. } = self;
-        // With one controller that each service has, nothing changes for those beside it.
+        // Delegate a controller that every service has, so that sibling units are unaffected.
         let divided = if self.is_divided {
             ""
         } else {
             "Delegate=pids\n"
         };
         let remains = if self.is_brief { BRIEF } else { "" };
-        // Restart=no alone does not keep systemd from starting it again after the statuses that it names.
+        // `Restart=no` alone does not prevent the restarts that `RestartForceExitStatus=` requests.
         format!(
             "{begins}{divided}{OOM_POLICY}{oom_policy}\n{remains}RestartForceExitStatus=\nEnvironment=\"{}\"\n",
             mark.replace('\\', "\\\\")
         )
     }
 
-    /// What it said before there was this text.
+    /// Recovers the original settings from the text of our drop-in.
     fn parse(text: &str) -> Option<Self> {
         let mut lines = text.lines();
         let oom_policy = lines.find_map(|line| line.strip_prefix(OOM_POLICY))?;
@@ -104,7 +107,8 @@ impl DropIn {
         Self::of_part(service, service, group)
     }
 
-    /// That of a service which is part of a whole, and may start when that may.
+    /// Returns the drop-in of a service that is part of `whole`, and may start whenever `whole`
+    /// may.
     pub(super) fn of_part(service: &str, whole: &str, group: &str) -> Self {
         Self::below(Path::new(RUNTIME_UNITS), service, whole, group)
     }
@@ -117,7 +121,7 @@ impl DropIn {
         let head =
             format!("# Made by qctl while {service} is a resource of the group {group}.\n[Unit]\n");
         let text = if is_socket(service) {
-            // Sockets come before everything else, and so before qctl.service.
+            // Sockets start before all services, so they cannot be ordered after qctl.service.
             format!("{head}AssertPathExists={leave}\nStartLimitIntervalSec=0\n")
         } else {
             format!(
@@ -139,7 +143,7 @@ impl DropIn {
         }
     }
 
-    /// Is it known what the service says itself?
+    /// Returns whether the service's original settings are known.
     pub(super) fn knows_own(&self) -> bool {
         self.own.is_some()
     }
@@ -148,19 +152,19 @@ impl DropIn {
         self.own = Some(own);
     }
 
-    /// Do we divide its control group, and not the service itself?
+    /// Returns whether qctl, rather than the service, manages the child cgroups.
     pub(super) fn divides_group(&self) -> bool {
         self.own.as_ref().is_some_and(|own| !own.is_divided)
     }
 
-    /// Is this the drop-in of a service that is a resource by itself, and not part of another?
+    /// Returns whether the service is a resource in its own right, and not part of another.
     pub(super) fn is_its_own(&self) -> bool {
         let leave = format!("AssertPathExists={}", self.folder.join(LEAVE).display());
         let there = read_to_string(self.folder.join(FILE)).unwrap_or_default();
         there.lines().any(|line| line == leave)
     }
 
-    /// Writes what is missing; has anything changed?
+    /// Writes missing or outdated files. Returns whether anything changed.
     pub(super) fn put(&self) -> io::Result<bool> {
         let group_text = self.own.as_ref().map(|own| own.text(&self.mark));
         let group_file = group_text.map(|text| (GROUP_FILE, text));
@@ -183,17 +187,17 @@ impl DropIn {
         write(self.folder.join(LEAVE), "")
     }
 
-    /// Does not let it start here any more. What runs is not touched.
+    /// Prevents further starts on this node. A running service is not affected.
     pub(super) fn forbid(&self) {
         let _was_forbidden = remove_file(self.folder.join(LEAVE));
     }
 
-    /// May it start here?
+    /// Returns whether the service may start on this node.
     pub(super) fn is_allowed(&self) -> bool {
         self.folder.join(LEAVE).exists()
     }
 
-    /// Notes the signal by which systemd asks the service to end: whoever watches it when it stands still asks nobody.
+    /// Records the service's kill signal, so that the freeze thread need not query systemd.
     pub(super) fn note_end(&self, signal: i32) -> io::Result<()> {
         write(self.folder.join(ENDS_BY), signal.to_string())
     }
@@ -203,7 +207,7 @@ impl DropIn {
         text.trim().parse().ok()
     }
 
-    /// Notes which other services are part of this one.
+    /// Records the other units that are part of this service.
     pub(super) fn note_parts(&self, parts: &[String]) -> io::Result<()> {
         create_dir_all(&self.folder)?;
         write(self.folder.join(PARTS), parts.join("\n"))
@@ -214,7 +218,7 @@ impl DropIn {
         text.lines().map(str::to_owned).collect()
     }
 
-    /// Notes the scopes into which it has put processes.
+    /// Records the scopes into which the service has put processes.
     pub(super) fn note_scopes(&self, scopes: &[(String, u64)]) -> io::Result<()> {
         if scopes == self.scopes() {
             return Ok(());
@@ -238,7 +242,7 @@ impl DropIn {
         scopes.collect()
     }
 
-    /// Takes it away; has anything changed?
+    /// Removes the drop-in. Returns whether anything changed.
     pub(super) fn take_away(&self) -> io::Result<bool> {
         self.forbid();
         let mut has_changed = false;
@@ -251,7 +255,7 @@ impl DropIn {
                 }
             }
         }
-        // Another's drop-in may be there, too.
+        // The directory may contain other drop-ins.
         let _not_empty = remove_dir(&self.folder);
         Ok(has_changed)
     }

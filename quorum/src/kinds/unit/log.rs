@@ -1,17 +1,17 @@
-//! What a service itself has said last, for people who want to know why it has failed.
+//! Reads a service's latest journal entries, to explain a failure.
 
 use std::process::Command;
 
-/// How many of its last lines are shown, and how much of them.
+/// Limits on the number of lines and characters shown.
 const LINES: &str = "--lines=5";
 const CHARS_MAX: usize = 1000;
 
-/// The last lines that a service has logged since then.
+/// Returns the last lines that the service has logged since the Unix time `since_s`.
 pub(super) fn last_lines(service: &str, since_s: u64) -> String {
     let journal = |arguments: &[&str]| Command::new("journalctl").args(arguments).output();
-    // What it has just said may be on its way.
+    // The latest entries may not have reached the journal yet.
     let _not_synchronised = journal(&["--sync"]);
-    // Not by the number of its run: a process that ends at once is logged without that.
+    // Do not filter by invocation ID: a process that exits at once is logged without one.
     let (since, own) = (
         format!("--since=@{since_s}"),
         format!("_SYSTEMD_UNIT={service}"),

@@ -1,24 +1,27 @@
-//! `unit`: a service of systemd, which the cluster starts and stops.
+//! `unit`: a systemd service that the cluster starts and stops.
 //!
-//! | file | what it does |
+//! | file | purpose |
 //! |---|---|
-//! | `name` | names, and where the processes are |
-//! | `adopt`, `boot` | taking a service away from the machine, and giving it back |
-//! | `part` | one of the units that a service is |
-//! | `scope` | processes that a service has put elsewhere |
-//! | `drop_in` | what systemd is told while the service is a resource |
-//! | `systemd` | the manager over D-Bus |
-//! | `still` | freezing a service, and keeping it so |
-//! | `watch`, `log` | how a service is, and what it has said itself |
+//! | `name` | unit names and their cgroups |
+//! | `adopt`, `boot` | taking control of a service, and releasing it |
+//! | `part` | one of the units that make up a service |
+//! | `scope` | processes that a service has moved into scopes |
+//! | `drop_in` | systemd's settings while the service is a resource |
+//! | `systemd` | the D-Bus client |
+//! | `freeze` | freezing a service and keeping it frozen |
+//! | `watch`, `log` | health checks, and the service's journal |
 //!
-//! The processes of a service stay below its own control group, so everything that systemd knows of them stays true.
+//! A service's processes stay within its own cgroup, so systemd's view of them remains correct.
 //!
 //! Invariants:
-//! * no code of a service that stands still runs before `restore`, whatever job systemd carries out on it;
-//! * what systemd starts commands in is never frozen: process 1 would wait there, and with it the whole machine;
-//! * `silence` and `restore` ask nobody, and `clear` goes on without an answer: a manager that hangs does not hold them up;
-//! * a manager that does not answer says nothing about the service: then its processes do;
-//! * the manager neither restarts a service nor ends it by its watchdog, and starts it only where its group is.
+//! * no code of a frozen service runs before `restore`, whatever job systemd runs on it;
+//! * a cgroup in which systemd starts commands is never frozen, because PID 1, and thus the whole
+//!   machine, would block;
+//! * `silence` and `restore` do not contact systemd, and `clear` proceeds without a reply, so a
+//!   hung systemd cannot block them;
+//! * if systemd does not reply, the service's processes determine its health;
+//! * systemd neither restarts the service nor kills it by watchdog, and starts it only on the
+//!   group's node.
 
 mod adopt;
 mod boot;
@@ -46,38 +49,40 @@ use std::thread::sleep;
 use std::time::Duration;
 use systemd::{Systemd, Why};
 
-/// systemd gives a service its control group right after it has looked whether that may start.
+/// Time within which systemd creates a service's cgroup after checking that it may start.
 const BEGUN_WITHIN: Duration = Duration::from_millis(10);
-/// An answer that takes longer is no answer: the question is asked again, and meanwhile the processes say how the service is.
+/// Timeout of a call to systemd. The call is then retried, and meanwhile the processes determine
+/// the service's health.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
-/// What is ended by force waits no longer for a manager that may hang.
+/// How long a forced stop waits for systemd, which may be hung.
 const ASKED_MAX: Duration = Duration::from_millis(500);
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
-/// From one attempt to reach a manager that does not answer to the next.
+/// Interval between attempts to reach an unresponsive systemd.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 
-/// A service that has just started may still be about to put processes elsewhere.
+/// Number of checks after a start that search fully for scopes, which a new service may still be
+/// creating.
 const EARLY_LOOKS: u32 = 12;
 
 struct Service {
     name: String,
-    /// What its starts have done here.
+    /// Records what starting the resource has changed on this host.
     note: Note,
     group: String,
-    /// The service itself, and then the others that are part of it.
+    /// The main service, followed by the units that are part of it.
     parts: Vec<Part>,
     systemd: Option<Systemd>,
-    /// So often it was looked at since its start.
+    /// The number of checks since the start.
     looks: u32,
     handed_on: Option<HandedOn>,
-    /// Why a part of it did not start.
+    /// Why one of the parts failed to start.
     lame: Option<Trouble>,
 }
 
-/// A service by its parameter `unit`.
+/// Creates a resource for the service in the parameter `unit`.
 ///
 /// # Errors
-/// What is wrong with the parameters.
+/// Fails if the parameters are invalid.
 pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     if let Some(other) = place.parameters.keys().find(|name| *name != "unit") {
         return Err(Trouble(format!(
@@ -103,7 +108,7 @@ pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
 }
 
 impl Service {
-    /// The connection is made anew after an error: the bus, or the manager, may have been started anew.
+    /// Calls systemd. Reconnects after an error, because the bus or systemd may have restarted.
     fn ask<T>(&mut self, question: impl FnOnce(&Systemd) -> Result<T, Why>) -> Result<T, Why> {
         let systemd = match self.systemd.take() {
             Some(systemd) => systemd,
@@ -114,7 +119,7 @@ impl Service {
         Ok(answer)
     }
 
-    /// Asks until there is an answer: a manager that is being started anew comes back.
+    /// Retries a call until systemd replies, since it may only be restarting.
     fn insist<T>(
         &mut self,
         say: &mut dyn FnMut(&str),
@@ -124,7 +129,7 @@ impl Service {
         loop {
             match self.ask(|systemd| question(systemd, say)) {
                 Err(Why::Away(why)) => {
-                    // Once: each word would give it more time.
+                    // Report only once, because each report extends the timeout.
                     if !std::mem::replace(&mut is_told, true) {
                         say(&why);
                     }
@@ -135,7 +140,7 @@ impl Service {
         }
     }
 
-    /// Makes a job, and waits for its end. A job for what is done already changes nothing.
+    /// Runs a job to completion. The job does nothing if the unit is already in the target state.
     fn job(&mut self, method: &str, name: &str, say: &mut dyn FnMut(&str)) -> Outcome {
         let ended = self.insist(say, |systemd, say| systemd.job(method, name, say))?;
         if ended == "done" {
@@ -149,17 +154,18 @@ impl Service {
         Err(self.with_log(name, &format!("{name} did not {asked} ({ended})")))
     }
 
-    /// What the whole service may do.
+    /// Returns the drop-in of the main service.
     fn drop_in(&self) -> DropIn {
         DropIn::new(&self.name, &self.group)
     }
 
-    /// The parts that are noted now. Whoever only silences and clears the service learns of them here.
+    /// Reloads the recorded parts. This is how a process that only silences or clears the service
+    /// learns of them.
     fn know_parts(&mut self) {
         let mut known = std::mem::take(&mut self.parts);
         let whole = self.drop_in();
         let scopes = whole.scopes().into_iter().filter(|(scope, number)| {
-            // Another one can have the name by now.
+            // The scope's name may have been reused.
             number_of(scope) == Some(*number)
         });
         let scopes: Vec<String> = scopes.map(|(scope, _)| scope).collect();
@@ -174,8 +180,8 @@ impl Service {
         }
     }
 
-    /// Starts the sockets, the service, and what the service wants to have started of its parts: when it counts as started already
-    /// systemd does not.
+    /// Starts the sockets, the service and the parts that it wants. systemd would skip those parts
+    /// if the service is already active.
     fn start_parts(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
         let whole = self.name.clone();
         for place in 0..self.parts.len() {
@@ -190,7 +196,7 @@ impl Service {
                 Ok((active == "active", doing.is_up()))
             })?;
             if !listens && is_up {
-                // It cannot get what it should listen to while it runs.
+                // A running service cannot receive the listening socket.
                 self.job("StopUnit", &service, say)?;
             }
             self.job("StartUnit", &socket, say)?;
@@ -205,7 +211,7 @@ impl Service {
             if self.parts[place].is_service() && wanted.contains(&part) {
                 say(&format!("systemd starts {part}"));
                 match self.job("StartUnit", &part, say) {
-                    // One that has nothing to do on this node stays off.
+                    // A part that has nothing to do on this node stays inactive.
                     Ok(()) => {
                         let active =
                             self.insist(say, |systemd, _| systemd.active(&systemd.load(&part)?))?;
@@ -215,7 +221,7 @@ impl Service {
                 }
             }
         }
-        // The others are worth having, as one database is beside another that is broken.
+        // Tolerate a failed part if others run, such as one broken database among several.
         let runs = |part: &Part| part.is_service() && part.is_needed;
         match &self.lame {
             Some(why) if !self.parts.iter().any(runs) => Err(why.clone()),
@@ -223,14 +229,14 @@ impl Service {
         }
     }
 
-    /// Nothing of it runs here afterwards.
+    /// Forcibly stops all parts of the service on this node.
     fn clear_parts(&mut self) -> Outcome {
         self.drop_in().forbid();
         self.know_parts();
         self.look_for_scopes(true);
         self.parts.iter().for_each(Part::shut);
-        // Else a service that has yet to start may do so when what comes before that is killed, and one without processes would count as
-        // started for ever.
+        // Queue stop jobs first. Otherwise a pending service could start when its predecessor is
+        // killed, and one without processes would stay active forever.
         let systemd = Systemd::connect_for(ASKED_MAX).ok();
         let systemd = systemd.as_ref();
         for part in &self.parts {
@@ -245,7 +251,7 @@ impl Service {
         let until = now() + ASKED_MAX;
         while !services().all(is_down) {
             if systemd.is_none() || now() >= until {
-                // What it leaves there is in the way of its commands, until the service starts again.
+                // The leftover cgroup blocks the unit's commands until the service starts again.
                 return Ok(());
             }
             sleep(LOOK_AGAIN);
@@ -315,12 +321,12 @@ impl Kind for Service {
                 has_changed |= put.map_err(|error| no_drop_in(&part.name, &error))?;
             }
             if has_changed {
-                // One that does not answer reads it later.
+                // An unresponsive systemd reads the files later.
                 let _next_time = self.ask(Systemd::reload);
             }
             self.look_for_parts()?;
         }
-        // What systemd itself has started since is in the unit's own group.
+        // Processes that systemd has started since are still in the unit's top-level cgroup.
         self.parts.iter().try_for_each(Part::gather)?;
         self.looks = self.looks.saturating_add(1);
         self.look_for_scopes(thorough || self.looks <= EARLY_LOOKS);
@@ -336,13 +342,14 @@ impl Kind for Service {
         self.drop_in().forbid();
         self.know_parts();
         self.parts.iter().try_for_each(Part::end_what_is_frozen)?;
-        // A socket would start its service again. systemd stops the other parts with the whole, and tells of each when that has ended.
+        // Stop sockets first, since they would restart their services. systemd stops the other
+        // parts with the main service, and each job waits for one of them.
         let (sockets, others): (Vec<&Part>, Vec<&Part>) =
             self.parts.iter().partition(|part| part.is_socket());
         let names = sockets.into_iter().chain(others);
         let names: Vec<String> = names.map(|part| part.name.clone()).collect();
         for name in &names {
-            // A scope is gone as soon as nobody is in it.
+            // A scope disappears as soon as it is empty.
             let is_over = name::is_scope(name) && number_of(name).is_none();
             if !is_over {
                 say(&format!("systemd stops {name}"));
@@ -354,7 +361,7 @@ impl Kind for Service {
         }
         self.parts.iter().try_for_each(Part::has_ended)?;
         for name in &names {
-            // It is not the unit's fault that it was killed.
+            // Being killed should not leave the unit marked as failed.
             let _had_not_failed = self.ask(|systemd| systemd.forget_failure(name));
         }
         let services = self.parts.iter().filter(|part| part.is_service());
@@ -365,10 +372,10 @@ impl Kind for Service {
 
     fn silence(&mut self) -> Outcome {
         if self.note.has_only_looked() {
-            // It may run here for another purpose.
+            // We did not start the service, which may be running for another purpose.
             return Ok(());
         }
-        // What systemd is about to start stays off, and what it has just begun to start is seen a moment later.
+        // Forbid new starts, and wait briefly for a start in progress to become visible.
         let may_have_begun = self.drop_in().is_allowed();
         self.drop_in().forbid();
         self.know_parts();
@@ -376,7 +383,7 @@ impl Kind for Service {
             sleep(BEGUN_WITHIN);
         }
         let silenced = silence(&mut self.parts);
-        // Those that have left since the last look; nothing can follow them now.
+        // Find processes that have moved into scopes since the last check. No more can follow now.
         self.look_for_scopes(false);
         if self.parts.iter().any(Part::is_free) {
             return silenced.and(silence(&mut self.parts));

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 /// The longest name that systemd takes.
 const NAME_MAX: usize = 255;
-/// Slices within slices: deeper trees do not exist.
+/// Maximum nesting depth of slices that is searched.
 const DEPTH_MAX: u32 = 16;
 
 /// The full name of a service: `nginx` is `nginx.service`, `postgresql@sales` its instance.
@@ -42,7 +42,7 @@ pub(super) fn service(text: &str) -> Result<String, Trouble> {
     Ok(format!("{name}.service"))
 }
 
-/// The socket that starts this service, unless one says that of itself.
+/// Returns the default name of the socket unit that activates `service`.
 pub(super) fn socket_of(service: &str) -> String {
     let name = service.strip_suffix(".service").unwrap_or(service);
     format!("{name}.socket")
@@ -53,12 +53,12 @@ pub(super) fn service_of(socket: &str) -> String {
     format!("{name}.service")
 }
 
-/// What a unit file has systemd start, taken apart.
+/// Returns the `ExecStart=` commands of a unit file, split into words.
 pub(super) fn commands(file: &str) -> Vec<Vec<String>> {
     let file = file.replace("\\\n", " ");
     let commands = file.lines().filter_map(|line| {
         let command = line.trim().strip_prefix("ExecStart=")?;
-        // What stands before the program says how it is run.
+        // Strip the prefixes that control how the program is run.
         shlex::split(command.trim_start_matches(['@', '-', ':', '+', '!', '|']))
     });
     commands.collect()
@@ -72,14 +72,15 @@ pub(super) fn is_scope(unit: &str) -> bool {
     unit.ends_with(".scope")
 }
 
-/// The control group of a service, if it has one: below the slices, and never within another unit, where a user's own
-/// services may have the same names.
+/// Finds a service's cgroup. Searches only slices and never other units, where user services may
+/// have the same names.
 pub(super) fn cgroup(service: &str) -> Option<Cgroup> {
     let root = Cgroup::root()?;
     find(root.directory(), service, DEPTH_MAX).map(Cgroup::at)
 }
 
-/// Where the control group of a service is made that has none: systemd takes that of one without processes away.
+/// Returns the path at which to create a service's cgroup. systemd removes the cgroup of a service
+/// without processes.
 pub(super) fn home(slice: &str, service: &str) -> Option<PathBuf> {
     Some(below(Cgroup::root()?.directory(), slice).join(service))
 }
@@ -98,7 +99,7 @@ fn below(root: &Path, slice: &str) -> PathBuf {
 }
 
 fn find(below: &Path, service: &str, depth: u32) -> Option<PathBuf> {
-    // A name that the kernel has a use for gets an underscore.
+    // systemd adds an underscore to names that could clash with the kernel's.
     let candidates = [service.to_owned(), format!("_{service}")];
     let here = candidates.iter().map(|name| below.join(name));
     if let Some(found) = here.into_iter().find(|place| place.is_dir()) {

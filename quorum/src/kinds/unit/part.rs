@@ -1,8 +1,10 @@
-//! One unit of systemd among those that a service is: its processes are watched, frozen and killed without asking anybody.
+//! One of the systemd units that make up a service. Its processes are watched, frozen and killed
+//! without contacting systemd.
 //!
-//! Most services are one unit. Others only start what does the work: `postgresql.service` runs `/bin/true`, and the servers are
-//! `postgresql@15-main.service` and its like, which say `PartOf=postgresql.service`. So they are what has to stand still. A socket that
-//! starts a service is part of it, and so is a scope into which it has put processes.
+//! Most services are one unit. Others only start the units that do the work: `postgresql.service`
+//! runs `/bin/true`, and the servers are units such as `postgresql@15-main.service` with
+//! `PartOf=postgresql.service`. Those are the ones to freeze. A socket that activates the service
+//! is also a part, as is a scope into which the service has put processes.
 
 use super::super::{Outcome, Trouble};
 use super::drop_in::DropIn;
@@ -15,11 +17,12 @@ use std::collections::BTreeSet;
 use std::thread::sleep;
 use std::time::Duration;
 
-/// A group stands still within milliseconds. One that does not by then is told of.
+/// Timeout after which a freeze is reported as failed. It normally takes milliseconds.
 const SILENCE_MAX: Duration = Duration::from_millis(250);
-/// A process that is forked while others are looked at can be missed once, not twice.
+/// Number of consecutive scans that must find everything frozen. A process that is forked during a
+/// scan can be missed once, but not twice.
 const SILENT_LOOKS: u32 = 2;
-/// So long processes that were killed or signalled may take to end.
+/// How long killed or signalled processes may take to exit.
 const END_MAX: Duration = Duration::from_secs(5);
 const LOOK_AGAIN: Duration = Duration::from_millis(1);
 const LOOK_AGAIN_AFTER_STOP: Duration = Duration::from_millis(10);
@@ -27,9 +30,9 @@ const LOOK_AGAIN_AFTER_STOP: Duration = Duration::from_millis(10);
 pub(super) struct Part {
     pub(super) name: String,
     pub(super) drop_in: DropIn,
-    /// It was started with the service, and has to be up.
+    /// Whether the part was started with the service and must stay active.
     pub(super) is_needed: bool,
-    /// Did it have a main process when systemd was last asked?
+    /// Whether the part had a main process when systemd was last queried.
     pub(super) had_process: bool,
     still: Option<Still>,
 }
@@ -57,18 +60,18 @@ impl Part {
         name::is_scope(&self.name)
     }
 
-    /// Its control group, if it has one.
+    /// Returns the part's cgroup, if it has one.
     pub(super) fn tree(&self) -> Option<Tree> {
         let unit = Some(&self.name).filter(|_| !self.is_socket());
         name::cgroup(unit?).map(Tree::new)
     }
 
-    /// Is it a service that has no control group yet?
+    /// Returns whether this is a service that has no cgroup yet.
     pub(super) fn may_begin(&self) -> bool {
         self.is_service() && self.tree().is_none()
     }
 
-    /// Has nobody told it to stand still?
+    /// Returns whether the part has a cgroup that is not being kept frozen.
     pub(super) fn is_free(&self) -> bool {
         self.still.is_none() && self.tree().is_some()
     }
@@ -82,9 +85,10 @@ impl Part {
         !self.processes().is_empty()
     }
 
-    /// Moves its processes to where they can stand still.
+    /// Moves the part's processes into the child cgroup in which they can be frozen.
     pub(super) fn gather(&self) -> Outcome {
-        // One that divides its group itself has put them where it wants them, and in a scope process 1 starts nothing.
+        // A service with delegation places its processes itself, and PID 1 starts nothing in a
+        // scope.
         let tree = self.tree().filter(|_| self.drop_in.divides_group());
         let gathered = tree.map_or(Ok(()), |tree| tree.gather());
         gathered.map_err(|error| {
@@ -95,21 +99,22 @@ impl Part {
         })
     }
 
-    /// Makes a control group for a service that is up without a process, so that systemd can be kept from running its commands.
+    /// Creates a cgroup for an active service without processes, so that systemd can be kept from
+    /// running its commands.
     pub(super) fn settle(&self, slice: &str) -> Outcome {
         let home = name::home(slice, &self.name).filter(|_| self.tree().is_none());
         home.map_or(Ok(()), std::fs::create_dir_all)
             .map_err(|error| Trouble(format!("{} gets no control group: {error}", self.name)))
     }
 
-    /// Takes away the control group of a service that has ended, unless systemd has.
+    /// Removes a stopped service's cgroup, unless systemd already has.
     pub(super) fn leave_nothing(&self) {
         if let Some(tree) = self.tree() {
             let _not_empty = tree.remove();
         }
     }
 
-    /// Nothing of an earlier life is in the way of the next one.
+    /// Removes leftovers of an earlier run that would block the next start.
     pub(super) fn make_room(&mut self) -> Outcome {
         self.still = None;
         self.end_what_is_frozen()?;
@@ -119,7 +124,7 @@ impl Part {
         Ok(())
     }
 
-    /// Kills what stands still: a job would wait for it.
+    /// Kills the part if it is frozen, because a job would wait for it.
     pub(super) fn end_what_is_frozen(&self) -> Outcome {
         match self.tree() {
             Some(tree) if tree.is_frozen() => self.kill(),
@@ -127,7 +132,7 @@ impl Part {
         }
     }
 
-    /// None of its code runs, and systemd starts none.
+    /// Freezes the part, and keeps systemd from starting its commands.
     pub(super) fn shut(&self) {
         if let Some(tree) = self.tree() {
             let _gone = tree.close();
@@ -135,7 +140,7 @@ impl Part {
         }
     }
 
-    /// Kills every process of it, frozen or not.
+    /// Kills all the part's processes, frozen or not.
     pub(super) fn kill(&self) -> Outcome {
         let until = now() + END_MAX;
         while let Some(tree) = self.tree() {
@@ -154,8 +159,8 @@ impl Part {
         Ok(())
     }
 
-    /// Units may leave processes behind when they are told to stop the main one alone.
-    /// An init script's stop often only sends a signal, so they get a moment to act on it.
+    /// Checks that no process is left, since a unit may be configured to stop only its main
+    /// process. Waits briefly, because an init script's stop often only sends a signal.
     pub(super) fn has_ended(&self) -> Outcome {
         let until = now() + END_MAX;
         while self.has_processes() && now() < until {
@@ -171,7 +176,7 @@ impl Part {
         }
     }
 
-    /// Tells it to stand still, and sees to it that it does so from now on.
+    /// Freezes the part and keeps it frozen.
     fn hold(&mut self) -> Outcome {
         let Some(tree) = self.tree().filter(|_| self.still.is_none()) else {
             return Ok(());
@@ -194,14 +199,15 @@ impl Part {
     }
 }
 
-/// What tells a scope apart from later ones of the same name. None when it is gone.
+/// Returns the inode that distinguishes a scope from later ones of the same name, or `None` if it
+/// is gone.
 pub(super) fn number_of(scope: &str) -> Option<u64> {
     Tree::new(name::cgroup(scope)?).number()
 }
 
-/// All of them stand still when it returns.
+/// Freezes all parts, and waits until they are frozen.
 pub(super) fn silence(parts: &mut [Part]) -> Outcome {
-    // Each of them, whatever becomes of the others, and none waits for another.
+    // Start freezing every part before waiting for any, even if some fail.
     let mut held = Ok(());
     for part in parts.iter_mut() {
         held = held.and(part.hold());

@@ -1,7 +1,9 @@
-//! Processes that a service has put into scopes: systemd does not count them to the service.
+//! Finds processes that a service has put into scopes, which systemd does not count as part of the
+//! service.
 //!
-//! `su -` opens a session, `systemd-run --scope` and podman make scopes of their own. What runs there is below a process of the service, or
-//! has the service's mark in its environment.
+//! `su -` opens a session, and `systemd-run --scope` and podman create their own scopes. The
+//! processes there either descend from a process of the service, or have the service's mark in
+//! their environment.
 
 use super::drop_in::mark;
 use crate::block::in_use::pids;
@@ -10,7 +12,7 @@ use nix::unistd::Pid;
 use std::collections::BTreeSet;
 use std::fs::{read, read_to_string};
 
-/// The scopes of whatever is below these processes.
+/// Returns the scopes of the descendants of these processes.
 pub(super) fn below(own: &BTreeSet<Pid>) -> BTreeSet<String> {
     let all = own.iter().flat_map(|pid| keeper::below(*pid));
     all.filter(|pid| !own.contains(pid))
@@ -18,7 +20,7 @@ pub(super) fn below(own: &BTreeSet<Pid>) -> BTreeSet<String> {
         .collect()
 }
 
-/// The scopes in which something has the mark of this service.
+/// Returns the scopes in which a process has this service's mark.
 pub(super) fn marked(service: &str) -> BTreeSet<String> {
     let mark = mark(service);
     let has_mark = |pid: Pid| {
@@ -39,9 +41,9 @@ fn scope_of(pid: Pid) -> Option<String> {
     scope_in(&places).map(str::to_owned)
 }
 
-/// The scope right below the slices: what is deeper belongs to another unit.
+/// Returns the scope directly under the slices. A deeper scope belongs to another unit.
 fn scope_in(places: &str) -> Option<&str> {
-    /// That of process 1.
+    /// The scope of PID 1.
     const FIRST: &str = "init.scope";
     let path = places.lines().find_map(|line| line.strip_prefix("0::/"))?;
     let unit = path.split('/').find(|name| !name.ends_with(".slice"))?;

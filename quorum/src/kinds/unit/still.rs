@@ -1,18 +1,20 @@
-//! A service that stands still whatever systemd does.
+//! Keeps a service frozen regardless of what systemd does.
 //!
 //! ```text
-//!   system.slice/nginx.service     systemd's, and never frozen: process 1 starts commands in it, and waits for each to begin
-//!                ├─ qctl-group     ours: the processes of the service, which are frozen here
-//!                ├─ .control       systemd's: what ExecReload=, ExecStop= and ExecStopPost= start
-//!                └─ …              a service that divides its group itself has its own here; they are frozen as well
+//!   system.slice/nginx.service  systemd's; never frozen, since PID 1 waits for commands here
+//!     ├─ qctl-group             ours: the service's processes, which are frozen here
+//!     ├─ .control               systemd's: ExecReload=, ExecStop= and ExecStopPost=
+//!     └─ …                      the service's own child cgroups, which are frozen as well
 //! ```
 //!
-//! The processes are moved when the service has started, so that at the end of a lease one write freezes nearly all of them.
-//! Those that have come into the unit's own group since follow one by one.
+//! The processes are moved once the service has started, so that a single write freezes nearly all
+//! of them when the lease expires. Those that have entered the unit's own cgroup since then follow
+//! one by one.
 //!
-//! systemd knows nothing of this, and may want to reload or stop what stands still, as at a shutdown. Its commands would run beside
-//! the node that has the group now. So it may make no group for them meanwhile, and fails to start them. What it has asked to end is
-//! killed as it stands: systemd itself would wait until the time to stop is over.
+//! systemd is unaware of the freeze, and may try to reload or stop the service, for example at
+//! shutdown. Those commands would run while another node has the group. systemd is therefore
+//! prevented from creating a cgroup for them, and fails to start them. A service that systemd has
+//! signalled to stop is killed while frozen, because systemd would wait for the whole stop timeout.
 
 use crate::host::now;
 use crate::keeper::{Cgroup, Family};
@@ -25,23 +27,24 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{Builder, sleep};
 use std::time::Duration;
 
-/// Our group below the unit's. (Earlier versions had one of another name there, and watch for that.)
+/// The name of our child cgroup. (Earlier versions used a different name, and watch for that.)
 const OURS: &str = "qctl-group";
 
-/// Where systemd starts commands of a unit that divides its group itself.
+/// The child cgroup in which systemd starts the commands of a unit with delegation.
 const CONTROL: &str = ".control";
 
-/// How many groups there may be below the unit's. With none at all systemd cannot make its own.
+/// The file that limits the number of child cgroups. At zero, systemd cannot create its own.
 const GROUPS_MAX: &str = "cgroup.max.descendants";
 
-/// Processes that fork all the time are not followed for ever.
+/// Maximum number of passes over processes that keep forking.
 const LOOKS_MAX: u32 = 100;
 
-/// From one look at what stands still to the next. A look that takes long is followed by a pause that is as many times longer.
+/// Minimum interval between scans of a frozen service. After a slow scan, the pause is
+/// `PAUSE_FACTOR` times its duration.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 const PAUSE_TIMES: u32 = 20;
 
-/// A service of which nothing has been left for so many looks does not come back by itself.
+/// Number of consecutive empty scans after which the service is considered gone.
 const EMPTY_LOOKS: u32 = 100;
 
 /// The control group of a unit.
@@ -57,7 +60,7 @@ impl Tree {
         Self { unit, ours }
     }
 
-    /// What tells the group apart from later ones. None when it is gone.
+    /// Returns the inode that distinguishes the cgroup from later ones, or `None` if it is gone.
     pub(super) fn number(&self) -> Option<u64> {
         let directory = metadata(self.unit.directory());
         directory.ok().map(|directory| directory.ino())
@@ -68,7 +71,7 @@ impl Tree {
         Family::new(None, Some(self.unit.clone()))
     }
 
-    /// Moves the processes of the service into our group, where they are frozen when that has to be.
+    /// Moves the service's processes into our child cgroup, where they can be frozen.
     pub(super) fn gather(&self) -> io::Result<()> {
         for _ in 0..LOOKS_MAX {
             let own = self.unit.own_processes();
@@ -77,7 +80,8 @@ impl Tree {
             }
             self.make_ours()?;
             for pid in own {
-                // It may have ended. Whoever cannot be moved now is found again when all have to stand still.
+                // The process may have exited. One that cannot be moved now is found again at the
+                // freeze.
                 let _gone = self.ours.take_in(pid);
             }
         }
@@ -91,20 +95,20 @@ impl Tree {
         }
     }
 
-    /// Takes it away, when nobody is in it.
+    /// Removes the cgroup if it is empty.
     pub(super) fn remove(&self) -> io::Result<()> {
         self.unit.remove()
     }
 
-    /// systemd may start commands of the unit again.
+    /// Lets systemd start the unit's commands again.
     pub(super) fn open(&self) {
         let _gone = self.limit("max");
     }
 
-    /// From here on systemd starts none, once nobody is where it did so before.
+    /// Keeps systemd from starting the unit's commands, once its `.control` cgroup is gone.
     pub(super) fn close(&self) -> io::Result<()> {
         if !self.ours.directory().exists() {
-            // A limit of an earlier time would be in our own way.
+            // An earlier limit would block the creation of our own cgroup.
             self.open();
             self.make_ours()?;
         }
@@ -115,12 +119,13 @@ impl Tree {
         write(self.unit.directory().join(GROUPS_MAX), groups_max)
     }
 
-    /// Tells everybody to stand still, and brings in who is outside; did all stand still already?
+    /// Freezes the child cgroups and moves stray processes in. Returns whether everything was
+    /// already frozen.
     pub(super) fn freeze(&self) -> bool {
         let mut stands = true;
         for group in self.unit.below().filter(|group| !is_control(group)) {
             if group != self.ours {
-                // A service that divides its group may have named one where systemd starts it.
+                // A service with delegation may have systemd start it in one of its child cgroups.
                 end_what_process_1_waits_for(&group.own_processes());
             }
             stands &= Family::new(None, Some(group)).freeze();
@@ -128,7 +133,7 @@ impl Tree {
         stands & self.bring_in()
     }
 
-    /// Moves into our frozen group whoever is in none; was there nobody?
+    /// Moves unfrozen processes into our frozen cgroup. Returns `true` if there were none.
     fn bring_in(&self) -> bool {
         let control = Cgroup::at(self.unit.directory().join(CONTROL));
         let mut outside = self.unit.own_processes();
@@ -137,33 +142,34 @@ impl Tree {
         for pid in &outside {
             let _gone = self.ours.take_in(*pid);
         }
-        // systemd cannot make it again.
+        // The limit keeps systemd from recreating this cgroup.
         let _not_there = control.remove();
         outside.is_empty()
     }
 
-    /// The service goes on.
+    /// Resumes the service.
     pub(super) fn thaw(&self) {
         for group in self.unit.below() {
             let _gone = group.thaw();
         }
-        // An earlier version has frozen that one, too.
+        // Earlier versions also froze the unit's own cgroup.
         let _gone = self.unit.thaw();
     }
 
-    /// Was anything of the service told to stand still?
+    /// Returns whether a freeze has been requested for any of the service's cgroups.
     pub(super) fn is_frozen(&self) -> bool {
         self.unit.is_to_be_frozen() || self.unit.below().any(|group| group.is_to_be_frozen())
     }
 
-    /// KILL to everything as it stands; was there nothing? No command of the unit runs because of that.
+    /// Kills all processes without thawing them or triggering the unit's commands. Returns `true`
+    /// if there were none.
     pub(super) fn kill(&self) -> bool {
         let _gone = self.close();
         self.freeze();
         self.family().kill() == 0
     }
 
-    /// Has somebody asked the service to end, who waits for that now?
+    /// Returns whether the stop signal is pending for any of the service's processes.
     fn is_asked_to_end(&self, signal: i32) -> bool {
         let members = self.family().members();
         members.iter().any(|pid| has_pending(*pid, signal))
@@ -174,8 +180,8 @@ fn is_control(group: &Cgroup) -> bool {
     group.directory().ends_with(CONTROL)
 }
 
-/// Kills what process 1 has made to run a command, and what has yet to become that. Process 1 may wait until it has, and would do so for
-/// ever when it stands still.
+/// Kills processes that PID 1 has forked but that have not called exec yet. PID 1 may wait for that
+/// exec, and would wait forever if they were frozen.
 fn end_what_process_1_waits_for(processes: &[Pid]) {
     let program = |pid: i32| {
         let file = metadata(format!("/proc/{pid}/exe")).ok()?;
@@ -191,7 +197,7 @@ fn end_what_process_1_waits_for(processes: &[Pid]) {
     }
 }
 
-/// Does this signal wait for the process?
+/// Returns whether `signal` is pending for the process.
 fn has_pending(pid: Pid, signal: i32) -> bool {
     let status = read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     is_pending(&status, signal)
@@ -207,21 +213,23 @@ fn is_pending(status: &str, signal: i32) -> bool {
     u32::try_from(signal - 1).is_ok_and(|bit| all.checked_shr(bit).unwrap_or(0) & 1 == 1)
 }
 
-/// Keeps a service so.
+/// Keeps a service frozen until dropped.
 pub(super) struct Still {
-    /// Held during each look, so that nothing is killed or moved that goes on already.
+    /// Whether the guard is active. Locked during each scan, so that a resumed process is never
+    /// killed or moved.
     holds: Arc<Mutex<bool>>,
 }
 
 impl Still {
-    /// Keeps systemd from starting commands of the unit. `signal` is the one by which it asks the service to end.
+    /// Keeps the unit frozen and blocks its commands. `signal` is the one with which systemd stops
+    /// it.
     pub(super) fn hold(tree: Tree, signal: i32) -> io::Result<Self> {
         match tree.close() {
-            // It has ended.
+            // The service has already stopped.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             closed => closed?,
         }
-        // The group of the unit's next life has the same name.
+        // The cgroup of the unit's next run has the same name, so compare inodes.
         let number = tree.number();
         let holds = Arc::new(Mutex::new(true));
         let still = Self {
@@ -254,7 +262,7 @@ impl Still {
     }
 }
 
-/// From here on it may be thawed.
+/// After the drop, the service may be thawed.
 impl Drop for Still {
     fn drop(&mut self) {
         *self.holds.lock().unwrap_or_else(PoisonError::into_inner) = false;

@@ -1,8 +1,9 @@
-//! The manager of systemd over D-Bus: jobs that are waited for, and what it knows about a unit.
+//! A blocking D-Bus client for systemd: runs jobs and queries units.
 //!
-//! A connection belongs to one thread, and everything on it happens while that thread waits.
+//! A connection belongs to one thread, and makes progress only while that thread waits on it.
 //!
-//! Who cannot ask has no answer: [`Why::Away`] is never taken for the answer that a service has failed.
+//! [`SystemdError::Unreachable`] means that the state is unknown. It is never treated as a failure
+//! of the service.
 
 use super::super::Trouble;
 use super::drop_in::Own;
@@ -23,18 +24,18 @@ const SERVICE: &str = "org.freedesktop.systemd1.Service";
 const SUBSCRIBED: &str = "org.freedesktop.systemd1.AlreadySubscribed";
 const PROPERTIES: &str = "org.freedesktop.DBus.Properties";
 
-/// A question is answered at once, but for a manager that reads all its units anew.
+/// Default timeout of a call. systemd replies at once, except while it reloads its units.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
 
-/// How often a service is asked how far it is while it starts or stops.
+/// Interval at which a service's status text is polled while it starts or stops.
 const STATUS_AGAIN: Duration = Duration::from_secs(1);
 
-/// Why there is no answer.
+/// Why a call to systemd failed.
 #[derive(Clone, Debug)]
 pub(super) enum Why {
-    /// systemd refuses, in these words.
+    /// systemd refused the call with this message.
     Refused(String),
-    /// It cannot be asked now: it, or the bus to it, is being started anew or hangs.
+    /// systemd or the bus is restarting or hung.
     Away(String),
 }
 
@@ -45,19 +46,19 @@ impl From<Why> for Trouble {
     }
 }
 
-/// A connection to the manager of this host.
+/// A connection to this host's systemd.
 pub(super) struct Systemd {
     runtime: Runtime,
     bus: Connection,
     answer_max: Duration,
 }
 
-/// A unit, as the manager has it.
+/// A handle to a unit that systemd has loaded.
 pub(super) struct LoadedUnit {
     path: OwnedObjectPath,
 }
 
-/// What a unit does, in systemd's words.
+/// A service's state as systemd reports it.
 pub(super) struct Doing {
     /// `active`, `failed`, …
     pub(super) active: String,
@@ -65,19 +66,19 @@ pub(super) struct Doing {
     pub(super) sub: String,
     /// Why its last run ended: `exit-code`, `oom-kill`, …
     pub(super) result: String,
-    /// The process that the service is, if it has one.
+    /// The service's main PID, if any.
     pub(super) main_process: Option<u32>,
-    /// It has run when it has ended, and that is all.
+    /// Whether the service has `Type=oneshot`.
     pub(super) is_oneshot: bool,
 }
 
 impl Doing {
-    /// Does it run, as systemd sees it?
+    /// Returns whether systemd considers the service active.
     pub(super) fn is_up(&self) -> bool {
         matches!(self.active.as_str(), "active" | "reloading" | "refreshing")
     }
 
-    /// Does systemd do nothing more for it?
+    /// Returns whether the service is inactive or failed.
     pub(super) fn is_down(&self) -> bool {
         matches!(self.active.as_str(), "inactive" | "failed")
     }
@@ -88,7 +89,7 @@ impl Systemd {
         Self::connect_for(ANSWER_MAX)
     }
 
-    /// The same for somebody who waits no longer than this for each answer.
+    /// Connects with the given timeout for each call.
     pub(super) fn connect_for(answer_max: Duration) -> Result<Self, Why> {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime =
@@ -99,7 +100,7 @@ impl Systemd {
             bus,
             answer_max,
         };
-        // Only then are the ends of jobs told.
+        // systemd signals finished jobs only to subscribers.
         systemd.within(async {
             let subscribed = systemd.bus.call_method(
                 Some(SYSTEMD),
@@ -109,7 +110,7 @@ impl Systemd {
                 &(),
             );
             match subscribed.await {
-                // A bus that was started anew gives its old names again.
+                // A restarted bus reuses old connection names.
                 Err(zbus::Error::MethodError(name, ..)) if name == SUBSCRIBED => Ok(()),
                 subscribed => subscribed.map(drop),
             }
@@ -117,7 +118,7 @@ impl Systemd {
         Ok(systemd)
     }
 
-    /// The unit, read if it was not yet.
+    /// Returns the unit, loading it if necessary.
     pub(super) fn load(&self, unit: &str) -> Result<LoadedUnit, Why> {
         let answer = self.manage("LoadUnit", &(unit,))?;
         let path = answer.body().deserialize().map_err(trouble)?;
@@ -129,12 +130,12 @@ impl Systemd {
         self.property(unit, UNIT, "LoadState")
     }
 
-    /// Have its files changed since the manager has read them?
+    /// Returns whether the unit's files have changed since systemd read them.
     pub(super) fn is_outdated(&self, unit: &LoadedUnit) -> Result<bool, Why> {
         self.property(unit, UNIT, "NeedDaemonReload")
     }
 
-    /// The name that the unit has beside its other names.
+    /// Returns the unit's primary name, as opposed to an alias.
     pub(super) fn own_name(&self, unit: &LoadedUnit) -> Result<String, Why> {
         self.property(unit, UNIT, "Id")
     }
@@ -151,12 +152,12 @@ impl Systemd {
         })
     }
 
-    /// `active`, `failed`, …, of a unit of any kind.
+    /// Returns the state (`active`, `failed`, …) of a unit of any type.
     pub(super) fn active(&self, unit: &LoadedUnit) -> Result<String, Why> {
         self.property(unit, UNIT, "ActiveState")
     }
 
-    /// What it says itself, as long as no drop-in of ours does.
+    /// Returns the service's own settings. Valid only before our drop-in overrides them.
     pub(super) fn own(&self, unit: &LoadedUnit) -> Result<Own, Why> {
         let kind: String = self.property(unit, SERVICE, "Type")?;
         let remains: bool = self.property(unit, SERVICE, "RemainAfterExit")?;
@@ -167,45 +168,45 @@ impl Systemd {
         })
     }
 
-    /// The files that say what it is.
+    /// Returns the paths of the unit file and its drop-ins.
     pub(super) fn files(&self, unit: &LoadedUnit) -> Result<Vec<String>, Why> {
         let mut files: Vec<String> = self.property(unit, UNIT, "DropInPaths")?;
         files.insert(0, self.property(unit, UNIT, "FragmentPath")?);
         Ok(files)
     }
 
-    /// The file from which its own was made, such as an init script.
+    /// Returns the file from which the unit was generated, such as an init script.
     pub(super) fn source(&self, unit: &LoadedUnit) -> Result<String, Why> {
         self.property(unit, UNIT, "SourcePath")
     }
 
-    /// The signal by which it is asked to end.
+    /// Returns the signal with which systemd stops the service.
     pub(super) fn end_signal(&self, unit: &LoadedUnit) -> Result<i32, Why> {
         self.property(unit, SERVICE, "KillSignal")
     }
 
-    /// The slice that it is in.
+    /// Returns the service's slice.
     pub(super) fn slice(&self, unit: &LoadedUnit) -> Result<String, Why> {
         self.property(unit, SERVICE, "Slice")
     }
 
-    /// The units that say they are part of this one.
+    /// Returns the units that declare `PartOf=` this unit.
     pub(super) fn parts(&self, unit: &LoadedUnit) -> Result<Vec<String>, Why> {
         self.property(unit, UNIT, "ConsistsOf")
     }
 
-    /// The units that start with this one.
+    /// Returns the units that this unit pulls in.
     pub(super) fn wants(&self, unit: &LoadedUnit) -> Result<Vec<String>, Why> {
         self.all_of(unit, &["Wants", "Requires", "BindsTo"])
     }
 
-    /// When its last run began, in seconds since 1970.
+    /// Returns when the unit's last run began, in seconds since 1970.
     pub(super) fn began_at_s(&self, unit: &LoadedUnit) -> Result<u64, Why> {
         let microseconds: u64 = self.property(unit, UNIT, "InactiveExitTimestamp")?;
         Ok(microseconds / 1_000_000)
     }
 
-    /// The units that start this one with themselves.
+    /// Returns the units that pull in or trigger this unit.
     pub(super) fn wanted_by(&self, unit: &LoadedUnit) -> Result<Vec<String>, Why> {
         self.all_of(unit, &["WantedBy", "RequiredBy", "TriggeredBy"])
     }
@@ -218,12 +219,12 @@ impl Systemd {
         Ok(all)
     }
 
-    /// Does the unit start with the machine by a link of its own?
+    /// Returns whether the unit itself is enabled to start at boot.
     pub(super) fn is_enabled(&self, unit: &str) -> Result<bool, Why> {
         Ok(self.file_state(unit)?.starts_with("enabled"))
     }
 
-    /// Is it only ever started by other units?
+    /// Returns whether the unit is only ever started by other units.
     pub(super) fn is_static(&self, unit: &str) -> Result<bool, Why> {
         Ok(self.file_state(unit)? == "static")
     }
@@ -233,7 +234,7 @@ impl Systemd {
         answer.body().deserialize().map_err(trouble)
     }
 
-    /// Takes the unit away from boot; did it start there?
+    /// Disables the unit, and returns whether it was enabled.
     pub(super) fn disable(&self, unit: &str) -> Result<bool, Why> {
         const ONLY_UNTIL_REBOOT: bool = false;
         let units: &[&str] = &[unit];
@@ -243,18 +244,19 @@ impl Systemd {
         Ok(!changes.is_empty())
     }
 
-    /// Reads all unit files anew.
+    /// Reloads all unit files.
     pub(super) fn reload(&self) -> Result<(), Why> {
         self.manage("Reload", &()).map(drop)
     }
 
-    /// Forgets that the unit has failed.
+    /// Resets the unit's failed state.
     pub(super) fn forget_failure(&self, unit: &str) -> Result<(), Why> {
         self.manage("ResetFailedUnit", &(unit,)).map(drop)
     }
 
-    /// Makes a job (`StartUnit`, `StopUnit`) and waits for its end, as long as the unit's own times allow: `done`, `failed`,
-    /// `timeout`, `canceled`, `dependency`, …. Meanwhile `say` gets what the service says of how far it is.
+    /// Runs a job (`StartUnit`, `StopUnit`) within the unit's own timeouts, and returns its result:
+    /// `done`, `failed`, `timeout`, `canceled`, `dependency`, …. Meanwhile `report` receives the
+    /// service's status text.
     pub(super) fn job(
         &self,
         method: &str,
@@ -266,7 +268,7 @@ impl Systemd {
             .path(MANAGER_PATH)
             .interface(MANAGER)
             .member("JobRemoved");
-        // On a bus others can send such a signal, too.
+        // On a shared bus, other clients could send this signal too.
         let is_shared = self.bus.is_bus();
         let rule = if is_shared {
             rule.sender(SYSTEMD)
@@ -276,7 +278,8 @@ impl Systemd {
         let rule = rule.build().map_err(trouble)?;
         let ended = self.within(MessageStream::for_match_rule(rule, &self.bus, None))?;
         let mut ended = pin!(ended);
-        // At a shutdown systemd itself stops the unit after its group (`drop_in`), which would wait for this very job.
+        // At shutdown systemd stops the unit after its group (see `drop_in`), and the group is
+        // waiting for this job.
         let mode = if method == "StopUnit" && self.is_shutting_down()? {
             "ignore-dependencies"
         } else {
@@ -314,7 +317,7 @@ impl Systemd {
         }
     }
 
-    /// Has it stopped, and does not wait for the end of that.
+    /// Queues a stop job without waiting for it.
     pub(super) fn begin_stop(&self, unit: &str) -> Result<(), Why> {
         self.manage("StopUnit", &(unit, "replace")).map(drop)
     }
@@ -375,7 +378,7 @@ fn within<T>(
 
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
 fn trouble(error: zbus::Error) -> Why {
-    /// What the bus says when the manager is not there, or does not answer.
+    /// The D-Bus errors that mean that systemd is absent or unresponsive.
     const ABSENT: [&str; 5] = [
         "org.freedesktop.DBus.Error.Disconnected",
         "org.freedesktop.DBus.Error.NameHasNoOwner",

@@ -1,4 +1,4 @@
-//! How a service is, by what systemd and its processes say.
+//! Checks a service's health through systemd and its processes.
 
 use super::adopt::{parts_of, take};
 use super::part::{Part, number_of};
@@ -28,7 +28,7 @@ impl Service {
         let part = &mut self.parts[place];
         let doing = match asked {
             Ok(doing) => doing,
-            // It comes back, and says more then.
+            // A later check learns more, once systemd is back.
             Err(Why::Away(_)) if !part.had_process || part.has_processes() => return Ok(()),
             Err(Why::Away(_)) => return Err(Trouble(format!("{name} has no process any more"))),
             Err(why @ Why::Refused(_)) => return Err(why.into()),
@@ -57,7 +57,7 @@ impl Service {
         (0..self.parts.len()).try_for_each(|place| self.part_is_active(place))
     }
 
-    /// What happened, and what the service itself said last.
+    /// Returns `what` as an error, with the service's last log lines.
     pub(super) fn with_log(&mut self, name: &str, what: &str) -> Trouble {
         let began = self.ask(|systemd| systemd.began_at_s(&systemd.load(name)?));
         let lines = began.map(|began| log::last_lines(name, began));
@@ -67,10 +67,10 @@ impl Service {
         }
     }
 
-    /// Adopts what has become part of the service since it started.
+    /// Adopts units that have become part of the service since it started.
     pub(super) fn look_for_parts(&mut self) -> Outcome {
         let (name, group) = (self.name.clone(), self.group.clone());
-        // One that does not answer tells it later.
+        // If systemd does not reply, a later check retries.
         let Ok(parts) = self.ask(|systemd| parts_of(systemd, &name)) else {
             return Ok(());
         };
@@ -84,7 +84,8 @@ impl Service {
         Ok(())
     }
 
-    /// Looks where its processes are beside its own control groups. `by_mark` finds those, too, whose parents have ended.
+    /// Finds the scopes that hold processes of the service. `by_mark` also finds processes whose
+    /// parents have exited.
     pub(super) fn look_for_scopes(&mut self, by_mark: bool) {
         let services = self.parts.iter().filter(|part| !part.is_socket());
         let own: BTreeSet<Pid> = services.flat_map(Part::processes).collect();
@@ -101,7 +102,7 @@ impl Service {
         let numbered = found
             .into_iter()
             .filter_map(|scope| number_of(&scope).map(|number| (scope, number)));
-        // Without the note the next look finds them again.
+        // If recording fails, the next check finds the scopes again.
         let _not_noted = self.drop_in().note_scopes(&numbered.collect::<Vec<_>>());
         self.know_parts();
     }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 const DEFINED: &str = "/etc/libvirt/qemu";
-/// libvirt can carry out a request this long after its worker has ended.
+/// How long after a worker's exit libvirt may still carry out its request.
 const LATE_MAX: Duration = Duration::from_secs(30);
 
 fn uuid_in(file: &Path) -> Option<String> {
@@ -50,7 +50,7 @@ impl Census {
         }
     }
 
-    /// The names of the guests in this folder that have the name or the UUID of this one.
+    /// Returns the names of the guests in `directory` that share this guest's name or UUID.
     fn twins<'a>(&'a self, folder: &'a str, machine: &'a Machine) -> impl Iterator<Item = &'a str> {
         self.0.iter().filter_map(move |(file, (_, uuid))| {
             let name = file.file_stem()?.to_str()?;
@@ -79,11 +79,13 @@ impl Census {
     }
 }
 
-/// The mark alone proves nothing, because `dumpxml`, `save` and `migrate` copy it.
+/// Returns whether the guest was started outside the cluster. The owner mark alone proves nothing,
+/// because `dumpxml`, `save` and `migrate` copy it.
 fn is_foreign(machine: &Machine, name: &str) -> bool {
     let qemu = Qemu::new(name, machine.qemu.owner.clone());
     let notes = Notes::new(name);
-    // A holder is noted before its process starts and until that has ended, so both ends are read.
+    // A holder is recorded from before its process starts until after it exits, so check both
+    // before and after.
     let was_held = notes.holder().is_some();
     let (Some(pid), Some(status)) = (qemu.pid(), qemu.recorded()) else {
         return false;
@@ -94,7 +96,8 @@ fn is_foreign(machine: &Machine, name: &str) -> bool {
     if !status.is_ours {
         return true;
     }
-    // A boot or a copy that libvirt has finished too late is paused, and the next start ends it.
+    // A boot or a migration that libvirt finished too late leaves a paused guest, which the next
+    // start destroys.
     let times = qemu.started_at().zip(notes.let_go_at());
     let is_late = times.is_some_and(|(started, let_go)| started < let_go + LATE_MAX);
     let is_left_over = is_late && status.state != "running";

@@ -1,4 +1,4 @@
-//! Definitions that are valid by themselves, and would lose data in the present cluster.
+//! Detects definitions that are valid in isolation, but would lose data in this cluster.
 
 use super::running::{Running, target_of};
 use super::settings::Settings;
@@ -31,7 +31,7 @@ pub(crate) fn check_not_outdated(group: &Group, resource: &str, after: &Paramete
     }
 }
 
-/// The present image of the first disk that `after` takes back, and the image that it would get.
+/// Returns the current and the older image of the first disk that `after` would revert.
 fn reverted(
     before: &Definition,
     after: &Definition,
@@ -61,7 +61,7 @@ type Image = (Medium, String);
 pub(crate) struct ImageOwners<'a> {
     before: &'a Views,
     after: &'a Views,
-    /// Filled at the first new image, because that parses every definition.
+    /// Computed lazily at the first new image, because it requires parsing every definition.
     owners: OnceCell<BTreeMap<Image, BTreeSet<&'a str>>>,
 }
 
@@ -116,7 +116,7 @@ fn images_of(group: &Group) -> impl Iterator<Item = Image> {
     group.guests().flat_map(|one| own_images(&one.parameters))
 }
 
-/// The disks that only this guest may write, except those that its group brings.
+/// Returns the disks that only this guest may write, except those that its group provides.
 fn own_images(parameters: &Parameters) -> Vec<Image> {
     let Ok(settings) = Settings::new(parameters) else {
         return Vec::new();

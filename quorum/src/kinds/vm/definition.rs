@@ -1,4 +1,4 @@
-//! A libvirt definition: what the cluster has to know of it, and what libvirt is given at a start.
+//! Parses a libvirt domain definition, and completes it for libvirt at each start.
 
 use super::storage::{self, Storage};
 use super::xml::Element;
@@ -8,7 +8,7 @@ use ring::digest::{SHA256, digest};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// The namespace of the mark by which the cluster knows its guests.
+/// The XML namespace of the mark that identifies the cluster's guests.
 pub(super) const MARK: &str = "urn:qctl:guest:1";
 /// A parameter has at most 4096 bytes, so a definition is stored in parts.
 const PART_BYTES: usize = 4000;
@@ -18,7 +18,7 @@ const PARTS_MAX: usize = 12;
 #[derive(Clone, Debug)]
 pub struct Definition {
     pub(super) domain: Element,
-    /// On one line.
+    /// The XML on one line.
     text: String,
     name: String,
     memory: u64,
@@ -33,10 +33,10 @@ impl Definition {
     /// The longest file that is read as a definition.
     pub const FILE_BYTES_MAX: usize = 256 * 1024;
 
-    /// The definition in this XML, as `virsh dumpxml` or virt-manager writes it.
+    /// Parses XML as written by `virsh dumpxml` or virt-manager.
     ///
     /// # Errors
-    /// When it is none, or a cluster cannot run it.
+    /// Fails if the text is not a definition, or a cluster cannot run the guest.
     pub fn parse(text: &str) -> Result<Self, Trouble> {
         Self::from_domain(Element::parse(text)?)
     }
@@ -84,16 +84,16 @@ impl Definition {
         crc32fast::hash(self.text.as_bytes())
     }
 
-    /// Its devices of this kind, such as `disk`.
+    /// Returns the devices of one kind, such as `disk`.
     pub(super) fn devices<'a>(&'a self, kind: &'a str) -> impl Iterator<Item = &'a Element> {
         let devices = self.domain.at("devices").into_iter();
         devices.flat_map(move |devices| devices.all(kind))
     }
 
-    /// The same guest with the block device `to` wherever a disk is the block device `from`.
+    /// Returns a copy in which every disk on the block device `from` uses `to` instead.
     ///
     /// # Errors
-    /// When the definition becomes too long.
+    /// Fails if the definition becomes too long.
     pub fn with_device(&self, from: &str, to: &str) -> Result<Self, Trouble> {
         let mut domain = self.domain.clone();
         let devices = &mut domain.child_mut("devices").children;
@@ -111,7 +111,7 @@ impl Definition {
         Self::from_domain(domain)
     }
 
-    /// Whether the two differ in nothing but their title, description and metadata.
+    /// Returns whether two definitions differ only in title, description and metadata.
     #[must_use]
     pub fn is_same_machine(&self, other: &Self) -> bool {
         let machine = |definition: &Self| {
@@ -125,7 +125,7 @@ impl Definition {
         machine(self) == machine(other)
     }
 
-    /// Whether it has an emulated TPM.
+    /// Returns whether the guest has an emulated TPM.
     pub(super) fn has_tpm(&self) -> bool {
         self.devices("tpm").next().is_some()
     }
@@ -136,20 +136,20 @@ impl Definition {
         &self.name
     }
 
-    /// Its memory, in MiB.
+    /// Returns the guest's memory in MiB.
     #[must_use]
     pub const fn memory(&self) -> u64 {
         self.memory
     }
 
-    /// Whether the guest has a file in this directory or below it.
+    /// Returns whether the guest has a file under `directory`.
     #[must_use]
     pub fn uses(&self, directory: &Path) -> bool {
         let mut storage = self.storage.iter();
         storage.any(|one| Path::new(&one.name).starts_with(directory))
     }
 
-    /// The parameters of a resource with this definition. The parts that it does not need are empty.
+    /// Returns the resource parameters that store this definition. Unused parts are empty.
     #[must_use]
     pub fn parameters(&self) -> Vec<(String, String)> {
         let mut rest = self.text.as_str();
@@ -168,10 +168,10 @@ impl Definition {
         known.into_iter().chain(parts).collect()
     }
 
-    /// The definition in these parameters.
+    /// Reassembles the definition from resource parameters.
     ///
     /// # Errors
-    /// When they hold none, or contradict it.
+    /// Fails if the parameters contain no definition, or contradict it.
     pub fn of(parameters: &BTreeMap<String, String>) -> Result<Self, Trouble> {
         let parts = (0..PARTS_MAX).filter_map(|index| parameters.get(&part_name(index)));
         let text: String = parts.map(String::as_str).collect();
@@ -179,7 +179,7 @@ impl Definition {
             return wrong("a guest needs a definition: qctl group create NAME --vm FILE.xml");
         }
         let definition = Self::parse(&text)?;
-        // The planner reads these two, and no XML.
+        // The planner reads `name` and `memory` instead of the XML.
         for (name, value) in &definition.parameters()[..2] {
             if parameters.get(name) != Some(value) {
                 return wrong(format!(
@@ -190,13 +190,13 @@ impl Definition {
         Ok(definition)
     }
 
-    /// Whether a part of a definition is stored under this name.
+    /// Returns whether the parameter `name` stores a part of a definition.
     #[must_use]
     pub fn is_part(name: &str) -> bool {
         (0..PARTS_MAX).any(|index| part_name(index) == name)
     }
 
-    /// 32 hexadecimal digits that are the same on every node.
+    /// Derives 32 hexadecimal digits that are the same on every node.
     fn derived(&self, owner: &str, what: &str) -> String {
         let sum = digest(&SHA256, format!("{owner}/{}/{what}", self.name).as_bytes());
         data_encoding::HEXLOWER.encode(&sum.as_ref()[..16])
@@ -208,8 +208,8 @@ impl Definition {
         given.map_or_else(|| self.derived(owner, "uuid"), plain_uuid)
     }
 
-    /// The domain as it boots. It ends when it powers off or crashes, and not when it reboots. A
-    /// UUID and MAC addresses that the definition leaves open are derived from the owner.
+    /// Returns the domain to boot. It terminates on power-off or crash, but not on reboot. A
+    /// missing UUID and missing MAC addresses are derived from the owner.
     pub(super) fn completed(&self, owner: &str) -> Element {
         let mut domain = self.domain.clone();
         let actions = ["on_poweroff", "on_crash", "on_reboot"];
@@ -251,7 +251,7 @@ fn part_name(index: usize) -> String {
     }
 }
 
-/// A size of libvirt in bytes. Its unit is KiB unless one is named.
+/// Converts a libvirt size to bytes. The default unit is KiB.
 pub(super) fn bytes(count: &str, unit: Option<&str>) -> Option<u64> {
     let unit = unit.unwrap_or("KiB").to_ascii_lowercase();
     let power = "bkmgt".find(unit.chars().next().unwrap_or('k'))?;
@@ -260,7 +260,7 @@ pub(super) fn bytes(count: &str, unit: Option<&str>) -> Option<u64> {
     count.checked_mul(base.pow(u32::try_from(power).ok()?))
 }
 
-/// In MiB, rounded up. Without `<memory>` it is the sum of the NUMA cells.
+/// Returns the memory in MiB, rounded up. Without `<memory>` it is the sum of the NUMA cells.
 fn memory(domain: &Element) -> Result<u64, Trouble> {
     let cells = || {
         let mut cells = domain.at("cpu/numa")?.all("cell");

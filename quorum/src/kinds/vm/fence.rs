@@ -1,12 +1,12 @@
-//! Which disks are reserved for a guest.
+//! Decides which disks are reserved for a guest.
 //!
-//! | a block device that the guest writes | is |
+//! | block device that the guest writes | treatment |
 //! |---|---|
-//! | a disk of `fence`, or a volume on such disks | protected by those |
+//! | a disk listed in `fence`, or a volume on such disks | protected by those disks |
 //! | any other disk with reservations | reserved |
-//! | anything else | refused, unless `fence` has `none` |
+//! | anything else | refused, unless `fence` includes `none` |
 //!
-//! A guest of version 0.1.2 whose `fence` is set reserves only what that names.
+//! A guest created by version 0.1.2 with `fence` set reserves only the listed disks.
 
 use super::Machine;
 use super::storage::{Access, Medium, Storage};
@@ -18,30 +18,30 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub(super) const COMMAND_MAX: Duration = Duration::from_secs(10);
-/// A volume can be on other volumes.
+/// Maximum depth of stacked volumes.
 const DEPTH_MAX: usize = 8;
 
 /// What keeps a second host from writing a block device.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Cover {
-    /// Its own reservation.
+    /// The device's own reservation.
     Own,
     /// The reservations of the disks that `fence` names.
     Named,
     Nothing,
 }
 
-/// The disks that no guest may reserve, each with what it is.
+/// The disks that a guest must not reserve because the cluster already uses them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Claimed {
-    /// By world-wide name.
+    /// The world-wide names of the quorum disks.
     pub(crate) quorum_disks: Vec<String>,
     /// The names of disks and images, each with the group that uses it.
     pub(crate) of_groups: Vec<(String, String)>,
 }
 
 impl Claimed {
-    /// Refuses an image or a disk that is among them, under whatever name.
+    /// Rejects an image or disk that is claimed, under any name.
     pub(super) fn check(&self, name: &str, is_device: bool) -> Outcome {
         let wwid = |name: &str| {
             is_device
@@ -67,8 +67,8 @@ impl Claimed {
 }
 
 impl Machine {
-    /// The block device that this is, if the guest is its only writer and the group does not bring
-    /// it.
+    /// Returns the block device for `storage`, if the guest is its only writer and the group does
+    /// not provide it.
     pub(super) fn device_of(&self, storage: &Storage) -> Result<Option<String>, Trouble> {
         if storage.access != Access::Exclusive || self.settings.is_brought(&storage.name) {
             return Ok(None);
@@ -102,7 +102,7 @@ impl Machine {
         if settings.named.is_empty() && !settings.is_waived {
             return Ok(Cover::Own);
         }
-        // Only the operator knows what is on a disk that is reached past the kernel.
+        // Only the operator knows what is on a disk that is accessed from user space.
         let is_vouched = settings.named.iter().any(|one| !one.starts_with('/'));
         let otherwise = if is_vouched {
             Cover::Named
@@ -116,7 +116,7 @@ impl Machine {
             Support::Disk => Cover::Own,
             // Other groups may use the other partitions.
             Support::Partition | Support::None if settings.is_waived || is_vouched => otherwise,
-            // The attempt to reserve it says what to do.
+            // If the reservation fails, its error has advice.
             Support::Partition | Support::None => Cover::Own,
         })
     }
@@ -136,7 +136,7 @@ impl Machine {
     }
 }
 
-/// The folder of a block device in sysfs.
+/// Returns the sysfs directory of a block device.
 fn in_sysfs(name: &str) -> Option<PathBuf> {
     let found = metadata(name).ok();
     let number = found
@@ -146,9 +146,9 @@ fn in_sysfs(name: &str) -> Option<PathBuf> {
     canonicalize(format!("/sys/dev/block/{major}:{minor}")).ok()
 }
 
-/// Whether all data of this device is on those disks. All are folders of sysfs.
+/// Returns whether all data of `device` is on `disks`. Both are given as sysfs directories.
 fn is_on(device: &Path, disks: &[PathBuf], depth: usize) -> bool {
-    // The folder of a partition is in that of its disk, and a reservation covers the whole disk.
+    // A partition's directory is inside that of its disk, and a reservation covers the whole disk.
     let whole = |one: &Path| match one.parent() {
         Some(disk) if one.join("partition").exists() => disk.to_owned(),
         Some(_) | None => one.to_owned(),

@@ -1,6 +1,6 @@
-//! What a node needs to run a guest. Nothing is changed here.
+//! Read-only checks that a node has what a guest needs.
 //!
-//! libvirt translates its messages, so only exit statuses and lists of names decide.
+//! libvirt translates its messages, so the checks use only exit statuses and lists of names.
 
 use super::Machine;
 use super::census;
@@ -44,7 +44,7 @@ fn has_program(name: &str) -> bool {
 }
 
 impl Machine {
-    /// Whether this node could start the guest, or take its copy.
+    /// Checks that this node could start the guest or receive its migration.
     pub(super) fn fits(&self) -> Outcome {
         self.has_libvirt()?;
         self.has_devices()?;
@@ -112,7 +112,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Whether this node has the storage, and it is the same on the other nodes.
+    /// Checks that this node has the storage, and shares it with the other nodes.
     pub(super) fn sees(&self, storage: &Storage) -> Outcome {
         let settings = &self.settings;
         let is_checked = settings.is_strict || !storage.was_ignored;
@@ -182,7 +182,7 @@ impl Machine {
         };
         // Pages for single NUMA cells back an unknown part of the memory.
         let is_partial = pages.all("page").any(|page| page.get("nodeset").is_some());
-        // A guest of version 0.1.2 may rely on a hook of libvirt that allocates them.
+        // A guest created by version 0.1.2 may rely on a libvirt hook to allocate the pages.
         if is_partial || !self.settings.is_strict || self.qemu.pid().is_some() {
             return Ok(());
         }
@@ -213,7 +213,7 @@ impl Machine {
         ))
     }
 
-    /// The networks, filters and secrets of libvirt that the guest names.
+    /// Checks that libvirt has the networks, filters and secrets that the guest uses.
     fn has_objects(&self) -> Outcome {
         let definition = &self.settings.definition;
         let interfaces = || definition.devices("interface");
@@ -267,7 +267,7 @@ impl Machine {
         }
     }
 
-    /// The machine type, and the CPU model unless libvirt is to boot without checking it.
+    /// Checks the machine type, and the CPU model unless the definition disables that check.
     fn has_hypervisor(&self) -> Outcome {
         let domain = &self.settings.definition.domain;
         let cpu = |name| domain.get_at("cpu", name);

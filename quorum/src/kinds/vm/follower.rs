@@ -1,11 +1,12 @@
-//! Keeps the stored definition and the running guest alike, on the node that has the assignment.
+//! Keeps the stored definition and the running guest in sync, on the node that has the assignment.
 //!
-//! The service runs this, and not the worker, so it also covers guests that an older program has
-//! started. libvirt writes its record of a guest at every event, and that file is the only input.
+//! This runs in the service rather than the worker, so it also covers guests that an older qctl
+//! started. libvirt rewrites a guest's status file at every event, and that file is the only input.
 //!
 //! Invariants:
 //! * nothing is recorded about a process that this assignment does not hold;
-//! * a change of the guest is proposed again until the log has it, even after the guest has ended;
+//! * a change to the guest is proposed repeatedly until it is in the log, even after the guest has
+//!   terminated;
 //! * a hot-plugged disk is reserved only if no other part of the cluster uses it.
 
 use super::Machine;
@@ -25,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// This many earlier versions of the parameters are remembered for a worker that starts late.
 const VERSIONS_MAX: usize = 16;
 
-/// What the database says of a guest that is assigned to this node.
+/// The database's view of a guest that is assigned to this node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Task {
     pub(crate) place: Place,
@@ -41,13 +42,13 @@ pub(crate) struct Task {
 /// A change for the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Record {
-    /// The digest of the parameters that it was made from.
+    /// The digest of the parameters on which the change is based.
     pub(crate) seen: String,
     pub(crate) settings: Vec<(String, String)>,
     pub(crate) running: String,
 }
 
-/// The result of one look at the guest.
+/// The result of one inspection of the guest.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Findings {
     pub(crate) record: Option<Record>,
@@ -62,7 +63,7 @@ pub(crate) struct Findings {
 pub(crate) struct Follower {
     /// libvirt's last record of the guest.
     live: Option<Element>,
-    /// The state of a guest without one in its mark, from the definition at the first look.
+    /// The state assumed from the definition at the first inspection, if the guest's mark has none.
     assumed: Option<Running>,
     /// The parts that were applied to this boot and may not be in the log yet.
     applied: BTreeMap<String, Option<Vec<Element>>>,
@@ -72,16 +73,16 @@ pub(crate) struct Follower {
     tried: Option<u32>,
     /// Why libvirt has refused parts of that definition.
     refused: BTreeMap<String, String>,
-    /// The block devices that the guest writes and that need nothing more.
+    /// The block devices that the guest writes and whose protection is already settled.
     covered: BTreeMap<String, Cover>,
-    /// The digests of the parameters that this assignment has had since they last restarted it.
+    /// The digests of this assignment's parameters since the last change that required a restart.
     versions: Vec<String>,
     noted: Option<Current>,
 }
 
 impl Follower {
-    /// Looks at the guest. `propose` gets a record as soon as there is one, because the rest can be
-    /// slow.
+    /// Inspects the guest. `propose` gets a record as soon as there is one, because the remaining
+    /// steps can be slow.
     pub(crate) fn look(&mut self, task: &Task, propose: &dyn Fn(&Record)) -> Findings {
         let mut findings = Findings::default();
         let looked = Machine::new(task.place.clone())
@@ -200,7 +201,7 @@ impl Follower {
             self.versions.insert(0, version);
             self.versions.truncate(VERSIONS_MAX);
         }
-        // What an earlier run of the service has seen of a guest that has ended is still true.
+        // Keep what an earlier run of the service recorded about a guest that has since terminated.
         if self.live.is_none() && self.noted.is_none() && machine.notes.current(place).is_some() {
             return Ok(());
         }
@@ -217,7 +218,8 @@ impl Follower {
         Ok(())
     }
 
-    /// Whether the guest could boot with this new disk on any node. A block device is reserved.
+    /// Checks that the guest could boot with this new disk on any node, and reserves it if it is a
+    /// block device.
     fn admit(&mut self, machine: &Machine, task: &Task, disk: &Element, is_there: bool) -> Outcome {
         if let Some(hazard) = rules::cookie(disk) {
             return Err(Trouble(hazard.text));
@@ -268,8 +270,8 @@ impl Follower {
         Ok(cover)
     }
 
-    /// Reserves the block devices that the guest has begun to write, and gives back those that it
-    /// has lost.
+    /// Reserves the block devices that the guest has begun to write, and releases those that were
+    /// unplugged.
     fn reserve(&mut self, machine: &Machine, task: &Task, live: &Element, findings: &mut Findings) {
         let disks = || {
             live.at("devices")
@@ -309,7 +311,7 @@ impl Follower {
         let has_volumes = present
             .iter()
             .any(|one| matches!(one.medium, Medium::Volume(_)));
-        // A worker of version 0.1.2 would take the loss of one of its disks for a failure.
+        // A version 0.1.2 worker would treat the release of one of its disks as a failure.
         let is_old = self.boot.is_empty();
         for device in gone.iter().filter(|_| !has_volumes && !is_old) {
             if let Err(why) = machine.give_back(device) {
@@ -349,14 +351,14 @@ impl Follower {
             }
             self.tried = Some(checksum);
         } else {
-            // One look later, because only that sees the disks that were plugged.
+            // Record the attempt one inspection later, when the hot-plugged disks are visible.
             state.tried = checksum;
         }
     }
 }
 
 impl Machine {
-    /// Ends the reservation of a disk that the guest has lost.
+    /// Releases the reservation of an unplugged disk.
     fn give_back(&self, device: &str) -> Outcome {
         let assignment = &self.place.assignment;
         let _alone = self.notes.lock()?;

@@ -1,4 +1,4 @@
-//! The resource: starts or continues the guest, checks it, and ends it.
+//! The guest resource: boots or resumes the guest, checks it, and stops it.
 
 use super::Machine;
 use super::census::Census;
@@ -27,19 +27,19 @@ use std::time::{Duration, SystemTime};
 pub const MOVED_LIVE: &str = "moved here live";
 
 const COMMAND_OF_MONITOR_MAX: Duration = Duration::from_millis(800);
-/// libvirt may have to clear the whole memory of a guest first.
+/// Timeout for creating a guest. libvirt may have to clear all its memory first.
 const CREATE_MAX: Duration = Duration::from_mins(10);
 /// A guest that is still booting ignores the request to shut down, so it is repeated.
 const ASK_AGAIN: Duration = Duration::from_secs(5);
-/// How often libvirt's record of the guest is compared with the one before.
+/// Interval at which libvirt's status file is polled for changes.
 const WATCH: Duration = Duration::from_millis(200);
 /// The downtime of a migration is shown for this long.
 const ARRIVAL_SHOWN: Duration = Duration::from_mins(1);
-/// The interval at which a boot looks again at what it waits for.
+/// Interval at which a blocked boot is retried.
 const BOOT_AGAIN: Duration = Duration::from_secs(1);
-/// The interval between boots while a lock is held that only a boot can see.
+/// Interval between boot attempts while a lock is held that only a boot can detect.
 const LOCK_AGAIN: Duration = Duration::from_secs(5);
-/// libvirt logs the reason for which a guest has ended a moment after its process is gone.
+/// How long to wait for libvirt to log why a guest terminated, after its process is gone.
 const REASON_MAX: Duration = Duration::from_secs(2);
 /// The time in which another node reports a guest that was migrated to it by hand.
 const REPORT_MAX: Duration = Duration::from_secs(2);
@@ -53,18 +53,18 @@ pub(super) struct Guest {
     is_unfit: bool,
     /// The length of libvirt's log at the start.
     log_length: u64,
-    /// Why it is paused, if that is no failure.
+    /// Why the guest is paused, if that is not a failure.
     pause: Option<String>,
-    /// What is said of its migration, and until when.
+    /// The remark about the guest's migration, and when it expires.
     arrival: Option<(String, Instant)>,
-    /// None until its agent has answered once.
+    /// Consecutive missed checks of the guest agent, or `None` until it has replied once.
     agent_misses: Option<u32>,
-    /// It has shut itself down, and the service is to stop its group.
+    /// The guest has shut itself down, and the service should stop its group.
     is_off: bool,
 }
 
 impl Machine {
-    /// Resumes the guest. A request whose answer was lost may have done that already.
+    /// Resumes the guest. A request whose reply was lost may have done that already.
     pub(super) fn resume(&self) -> Outcome {
         let runs = || {
             self.qemu
@@ -75,8 +75,8 @@ impl Machine {
         resume().or_else(|_| if runs() { Ok(()) } else { resume() })
     }
 
-    /// Says what to do if an image is not on the group's own file system yet, as on a new mirror. A
-    /// failed start would unmount that file system.
+    /// Returns advice if an image is not yet on the group's own file system, as on a new mirror.
+    /// Failing the start instead would unmount that file system.
     fn absent_image(&self) -> Option<String> {
         let Self {
             place, settings, ..
@@ -94,7 +94,7 @@ impl Machine {
         })
     }
 
-    /// Whether libvirt answers, and has no job on the guest that a request would wait for.
+    /// Returns whether libvirt responds, and has no job on the guest that would block a request.
     fn is_idle_in_libvirt(&self) -> bool {
         let control = self.virsh.on_guest("domcontrol", &[]);
         control.is_ok_and(|state| state.trim() == "ok")
@@ -105,7 +105,7 @@ impl Machine {
         self.qemu.kill()?;
         let is_forgotten = || !self.qemu.recorded().is_some_and(|status| status.is_ours);
         if !wait(Duration::from_secs(1), is_forgotten) {
-            // libvirt may be creating it for a worker that has died.
+            // libvirt may still be creating the guest for a worker that has died.
             let _no_guest = self.virsh.on_guest("destroy", &[]);
             self.qemu.kill()?;
         }
@@ -148,7 +148,7 @@ impl Guest {
         self.with_disks(COMMAND_MAX, |disk| disk.take(say))
     }
 
-    /// Takes the parameters that have changed without a restart. Returns the stored definition.
+    /// Picks up parameters that changed without a restart. Returns the stored definition.
     fn refresh(&mut self) -> Result<Definition, Trouble> {
         let machine = &mut self.machine;
         let Some(current) = machine.notes.current(&machine.place) else {
@@ -162,8 +162,8 @@ impl Guest {
         ))
     }
 
-    /// The mark of a new boot. Where the guest differs from the stored definition, its node records
-    /// that.
+    /// Builds the mark for a new boot. The node later records any differences from the stored
+    /// definition.
     fn mark(&self, name: &str, stored: &Definition) -> Element {
         let Machine { place, qemu, .. } = &self.machine;
         let at = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
@@ -175,19 +175,21 @@ impl Guest {
         )
     }
 
-    /// Takes over the running guest that an operator has handed over. If that fails, it runs on.
+    /// Takes over the running guest that an operator has handed over. On failure the guest keeps
+    /// running.
     fn adopt(&self, say: &mut dyn FnMut(&str)) -> Outcome {
         let machine = &self.machine;
         self.take_disks(say)?;
         let mark = self.mark("guest", &machine.settings.definition).to_string();
         let options = ["--live", "--uri", MARK, "--key", "qctl", "--set", &mark];
-        // Until it has the mark, the holder neither freezes nor kills it.
+        // The holder neither freezes nor kills the guest until it has the mark.
         machine.notes.hold(&self.holder)?;
         let marked = machine.virsh.on_guest("metadata", &options).map(drop);
         marked.or_else(|why| machine.qemu.status().map(drop).ok_or(why))
     }
 
-    /// Whether the complete, paused copy is here that the log says this assignment continues from.
+    /// Returns whether this node has the complete, paused guest of the migration that this
+    /// assignment continues.
     fn has_copy(&self) -> bool {
         let Machine {
             place, notes, qemu, ..
@@ -205,7 +207,7 @@ impl Guest {
         let connection = Builder::new()
             .name("libvirt".into())
             .spawn(Connection::open);
-        // If this fails the copy is still its side's, and the next start tries again.
+        // If this fails, the migration endpoint still holds the copy, and the next start retries.
         self.take_disks(say)?;
         machine.notes.hold(&self.holder)?;
         machine.qemu.thaw()?;
@@ -234,7 +236,7 @@ impl Guest {
         Ok(())
     }
 
-    /// Boots as soon as no other process has the guest or its images. Waiting is no failure.
+    /// Boots as soon as no other process has the guest or its images. Waiting is not a failure.
     fn boot(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
         let began = now();
         self.refresh()?;
@@ -266,7 +268,7 @@ impl Guest {
         let machine = &mut self.machine;
         if !machine.notes.is_held_by(&self.holder) || machine.qemu.pid().is_some() {
             machine.notes.hold(&self.holder)?;
-            // A copy that no record names has old memory.
+            // A migrated copy that no record names has stale memory.
             machine.remove()?;
         }
         let locked = "is locked, probably by the host that has lost the guest";
@@ -304,7 +306,7 @@ impl Guest {
         }
     }
 
-    /// The guest's process has gone.
+    /// Determines why the guest's process has exited.
     fn check_end(&mut self) -> Outcome {
         let machine = &self.machine;
         let reason = || machine.qemu.ended_for(self.log_length);
@@ -324,7 +326,7 @@ impl Guest {
         }))
     }
 
-    /// Has the worker check at once when libvirt records a change or the process ends.
+    /// Triggers an immediate check whenever libvirt records a change or the process exits.
     fn watch(&mut self) {
         let Some(ring) = self.ring.take() else { return };
         let qemu = self.machine.qemu.clone();
@@ -338,11 +340,12 @@ impl Guest {
                 sleep(WATCH);
             }
         };
-        // Without it the periodic checks notice the same.
+        // If the thread cannot start, the periodic checks notice the same changes.
         let _begun = Builder::new().name("guest".into()).spawn(watch);
     }
 
-    /// The verdict of a migration of this assignment that has begun: none inside if libvirt has not ended it.
+    /// Returns the verdict of this assignment's migration: `None` if none has begun, and
+    /// `Some(None)` until libvirt has finished it.
     fn migration(&self) -> Option<Option<Verdict>> {
         let sent = self.machine.notes.sent();
         let sent = sent.filter(|sent| sent.assignment == self.machine.place.assignment)?;
@@ -360,7 +363,7 @@ impl Guest {
                         "the guest is paused on an I/O error ({errors})"
                     )));
                 }
-                // A restart would lose its memory and find the same full disk.
+                // A restart would lose the guest's memory and find the same full disk.
                 if self.pause.is_some() {
                     sleep(Duration::from_secs(1));
                     let _still_full = virsh.on_guest("resume", &[]);
@@ -437,7 +440,7 @@ impl Kind for Guest {
     }
 
     fn check(&mut self, thorough: bool) -> Outcome {
-        // In this order: a migration is noted before it changes the guest.
+        // Read the status first: a migration is recorded before it changes the guest.
         let status = self.machine.qemu.status();
         if let Some(None | Some(Verdict::Left | Verdict::Stands(_))) = self.migration() {
             return Ok(());
@@ -476,17 +479,18 @@ impl Kind for Guest {
         self.pause.clone().or(arrival.map(|(text, _)| text.clone()))
     }
 
-    /// The monitor forces the stop when its time is over.
+    /// Shuts the guest down. The monitor forces the stop when the timeout expires.
     fn stop(&mut self, say: &mut dyn FnMut(&str)) -> Outcome {
         let Machine { qemu, virsh, .. } = &self.machine;
-        // A paused guest cannot shut down, and may have a copy elsewhere: it is never resumed for that.
+        // A paused guest cannot shut down, and may have a copy elsewhere: it is never resumed for
+        // that.
         let runs = || qemu.status().is_some_and(|status| status.state != "paused");
         while runs() {
             say("the guest was asked to shut down");
             let _asked_again = virsh.on_guest("shutdown", &[]);
             wait(ASK_AGAIN, || !runs());
         }
-        // QEMU writes out its caches when libvirt ends it.
+        // QEMU flushes its caches when libvirt terminates it.
         if qemu.status().is_some() {
             let _killed_next = virsh.on_guest("destroy", &["--graceful"]);
         }
@@ -516,7 +520,8 @@ impl Kind for Guest {
             return Ok(());
         }
         self.machine.remove()?;
-        // The target of a migration is taking the disks at this moment. Any other key that stays is removed by the next start.
+        // After a migration, the target is taking the disks right now. Any other leftover key is
+        // removed by the next start.
         if self.migration() != Some(Some(Verdict::Left)) {
             let _left_to_the_next = self.with_disks(COMMAND_MAX, Reserved::give_back);
         }

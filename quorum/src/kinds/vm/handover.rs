@@ -7,13 +7,13 @@ use super::virsh::{ANSWER_MAX, HERE, INPUT, Virsh};
 use super::xml::Element;
 use crate::kinds::{Outcome, Place, Trouble};
 
-/// A guest of libvirt on this host that the cluster can take over.
+/// A libvirt guest on this host that the cluster can take over.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct HandOver {
-    /// Its definition, with the disks that it has now.
+    /// The guest's definition, with its current disks.
     pub definition: Definition,
-    /// Its process, if it runs.
+    /// The guest's PID, if it is running.
     pub process: Option<i32>,
     is_defined: bool,
 }
@@ -23,10 +23,10 @@ fn virsh(name: &str) -> Virsh {
 }
 
 impl HandOver {
-    /// Examines the guest with this name, and changes nothing.
+    /// Inspects the guest `name` without changing anything.
     ///
     /// # Errors
-    /// When there is no such guest, or it has state that would be out of date after the next boot.
+    /// Fails if there is no such guest, or it has state that would be stale after the next boot.
     pub fn of(name: &str) -> Result<Self, Trouble> {
         let virsh = virsh(name);
         // `virsh` writes these lines itself, and runs without translations.
@@ -88,7 +88,7 @@ impl HandOver {
         })
     }
 
-    /// Whether libvirt has a definition of it, and not only a process.
+    /// Returns whether the guest is persistently defined in libvirt, rather than transient.
     #[must_use]
     pub const fn is_defined(&self) -> bool {
         self.is_defined

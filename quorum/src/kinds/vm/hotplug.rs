@@ -7,10 +7,10 @@ use super::xml::Element;
 use crate::kinds::Trouble;
 
 impl Machine {
-    /// Gives the guest this part of its definition, or takes the part away if `new` is `None`.
-    /// Returns whether the guest now has what the definition says.
+    /// Applies one part of the definition to the running guest, or removes it if `new` is `None`.
+    /// Returns whether the guest now matches the definition.
     ///
-    /// A disk that is plugged or unplugged shows in libvirt's record, so that returns false.
+    /// Returns `false` for disks, because their changes are picked up from libvirt's status file.
     pub(super) fn change_live(
         &self,
         part: &str,

@@ -1,5 +1,4 @@
-//! What the image files say before a boot: whether newer data is elsewhere, and whether they are
-//! locked.
+//! Checks image files before a boot, for locks and for newer data in other files.
 //!
 //! A host can lose power between a snapshot and its record. The guest's last writes are then in a
 //! file that the definition does not name, and a boot from the old image would lose them.
@@ -22,8 +21,8 @@ use std::time::SystemTime;
 const QCOW_MAGIC: &[u8; 4] = b"QFI\xfb";
 /// The limit of the qcow2 format.
 const BACKING_NAME_MAX: usize = 1023;
-/// The bytes whose locks keep a writer out: that of virtlockd, and those by which QEMU says that it
-/// writes and that nobody else may.
+/// The byte offsets whose locks exclude a writer: virtlockd's, and QEMU's two for write access and
+/// for exclusive write access.
 const LOCKED_BYTES: [libc::off_t; 3] = [0, 101, 201];
 /// Overlays of overlays are followed this far.
 const CHAIN_MAX: usize = 16;
@@ -31,9 +30,9 @@ const CHAIN_MAX: usize = 16;
 /// A file that may have later writes of a disk than the image that the definition names.
 struct Newer {
     file: PathBuf,
-    /// A `<mirror>` or `<backingStore>` that names it.
+    /// A `<mirror>` or `<backingStore>` that names the file.
     holder: Element,
-    /// What it is to the image.
+    /// The file's relation to the image, for messages.
     relation: &'static str,
 }
 
@@ -65,14 +64,14 @@ pub(super) fn image_of(disk: &Element) -> Option<String> {
     (image.medium == Medium::File && image.access == Access::Exclusive).then_some(image.name)
 }
 
-/// The overlays of this image in these folders, each with its distance from it.
+/// Finds the overlays of `image` in `directories`, each with its distance in the backing chain.
 fn overlays(image: &Path, folders: &BTreeSet<PathBuf>) -> Vec<(usize, PathBuf)> {
     let Ok(image) = canonicalize(image) else {
         return Vec::new();
     };
     let entries = folders.iter().flat_map(read_dir).flatten().flatten();
     let files = entries.map(|entry| entry.path());
-    // Older files are not even opened: most files in such a folder are the images of other guests.
+    // Do not open older files, since most files here are the images of other guests.
     let since = written_at(&image);
     let files = files.filter(|file| written_at(file) >= since);
     let found = files.filter_map(|file| {
@@ -112,7 +111,7 @@ fn newer(disk: &Element, image: &Path, folders: &BTreeSet<PathBuf>) -> Vec<Newer
     // The guest writes a backing file only after a block commit.
     let backing = storage::backing_of(disk).filter_map(|store| named(store, "its backing file"));
     let backing = backing.filter(|one| written_at(&one.file) > written_at(image));
-    // The guest may have switched to the destination. A device does not say when it was written.
+    // The guest may have switched to the destination. A device has no modification time.
     let job = disk
         .at("mirror")
         .and_then(|mirror| named(mirror, "the destination of its block job,"));
@@ -123,11 +122,11 @@ fn newer(disk: &Element, image: &Path, folders: &BTreeSet<PathBuf>) -> Vec<Newer
     backing.chain(overlays).chain(job).collect()
 }
 
-/// The definition with which the guest may boot. `chosen` are the images that the operator has
-/// named.
+/// Returns the definition with which the guest may boot. `chosen` lists the images that the
+/// operator has named.
 ///
 /// # Errors
-/// When a disk has newer data elsewhere, and the operator has not chosen.
+/// Fails if a disk has newer data elsewhere, and the operator has not chosen.
 pub(super) fn for_boot(
     definition: &Definition,
     chosen: &[String],
@@ -210,7 +209,7 @@ pub(super) fn mark_newest(image: &str) {
     );
 }
 
-/// The first image of the guest's own that another process has locked, on any host.
+/// Returns the first of the guest's exclusive images that a process on any host has locked.
 pub(super) fn locked(definition: &Definition) -> Option<&str> {
     let written = definition.storage.iter();
     let mut files =
@@ -235,7 +234,7 @@ pub(super) fn locked(definition: &Definition) -> Option<&str> {
     found.map(|one| one.name.as_str())
 }
 
-/// Whether this error of a boot says that an image is locked. QEMU does not translate its
+/// Returns whether a boot error means that an image is locked. QEMU does not translate its
 /// messages, and virtlockd names the image by the SHA-256 of its path.
 pub(super) fn is_lock_error(definition: &Definition, error: &str) -> bool {
     let mut images = definition.storage.iter().map(|one| {

@@ -1,4 +1,4 @@
-//! `vm`: a virtual machine of libvirt and QEMU.
+//! `vm`: a virtual machine under libvirt and QEMU.
 //!
 //! ```text
 //!   start:    reserve the disks ─► create the guest, paused ─► resume it
@@ -6,25 +6,26 @@
 //!   silence:  freeze QEMU, which is libvirt's child and not in the worker's control group
 //! ```
 //!
-//! | file | what it does |
+//! | file | purpose |
 //! |---|---|
 //! | `definition`, `xml`, `storage`, `settings` | the parameters |
 //! | `rules`, `conflicts` | the risks for which a change is refused |
-//! | `fit` | what a node needs to run the guest |
+//! | `prerequisites` | what a node needs to run the guest |
 //! | `fence` | which disks are reserved |
 //! | `images` | whether an image has a newer overlay, or is locked |
-//! | `census` | the guests of this host that the cluster has not started |
-//! | `running`, `follower`, `hotplug` | keeps the stored definition and the running guest alike |
+//! | `census` | the guests on this host that the cluster did not start |
+//! | `running`, `follower`, `hotplug` | syncs the stored definition with the running guest |
 //! | `handover` | takes a guest from libvirt, and gives it back |
-//! | `virsh`, `remote` | what libvirt is asked to do |
+//! | `virsh`, `remote` | requests to libvirt |
 //! | `qemu`, `records` | the guest's process, found and frozen without libvirt's help |
-//! | `notes` | what the workers of one guest share on this host |
+//! | `notes` | the state that a guest's workers share on this host |
 //! | `guest` | the resource |
 //! | `steps`, `send` | the steps of a live migration |
 //!
 //! Invariants:
 //! * the guest is transient, so libvirt neither starts nor restarts it;
-//! * it is created paused, so a request that libvirt carries out after the end of the lease runs no guest;
+//! * the guest is created paused, so it does not run if libvirt carries out the request after the
+//!   lease has expired;
 //! * only a guest with the group's mark is frozen or killed.
 
 mod census;
@@ -105,12 +106,13 @@ impl Machine {
         &self.place
     }
 
-    /// Whether this is the running guest that an operator is handing over.
+    /// Returns whether `pid` is the running guest that an operator is handing over.
     fn is_to_adopt(&self, pid: Pid) -> bool {
         self.parameter(ADOPT) == pid.to_string() && self.parameter(ORIGIN) == self.place.node
     }
 
-    /// What libvirt on this host has of the guest outside the cluster's control.
+    /// Reports a process or definition of this guest that the local libvirt has outside the
+    /// cluster's control.
     pub(crate) fn notices(
         &self,
         census: &Census,
@@ -120,7 +122,7 @@ impl Machine {
         foreign.or(defined).into_iter()
     }
 
-    /// The risks in its parameters.
+    /// Reports the risks in the guest's parameters.
     pub(crate) fn hazards(&self) -> impl Iterator<Item = (Notice, String)> + use<> {
         self.settings.hazards().into_iter().map(|one| {
             let notice = if one.is_fault {
@@ -132,7 +134,7 @@ impl Machine {
         })
     }
 
-    /// The disks and images that it writes or reserves.
+    /// Returns the disks and images that the guest writes or reserves.
     pub(crate) fn claims(&self) -> impl Iterator<Item = &String> {
         let storage = self.settings.definition.storage.iter();
         let own = storage.filter(|one| one.access == Access::Exclusive);
@@ -140,7 +142,7 @@ impl Machine {
         own.map(|one| &one.name).chain(&self.settings.named)
     }
 
-    /// Why this guest must not be created, as far as only this node can tell.
+    /// Returns a reason against creating the guest that only this node can detect.
     pub(crate) fn objection(&self) -> Option<String> {
         let mut cached = self.settings.storage().filter(|one| one.is_cached);
         Census::take().foreign(self).or_else(|| {
@@ -158,10 +160,10 @@ pub(crate) fn owner(cluster: &str, group: &str) -> String {
     format!("{cluster}/{group}")
 }
 
-/// A guest by its parameters, or one step of its migration.
+/// Creates a guest resource, or the worker for one step of its migration.
 ///
 /// # Errors
-/// What is wrong with the parameters.
+/// Fails if the parameters are invalid.
 pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     let is_side = group_of_side(&place.group).is_some();
     let step = place.kind.split_once(':').filter(|_| is_side);
@@ -179,7 +181,7 @@ pub fn new(place: Place) -> Result<Box<dyn Kind>, Trouble> {
     })
 }
 
-/// Refuses parameters with which no version accepts a new guest.
+/// Rejects the parameters that every qctl version rejects for a new guest.
 pub(super) fn check(parameters: &Parameters) -> Outcome {
     let mut hazards = Settings::new(parameters)?.hazards().into_iter();
     hazards
@@ -187,10 +189,10 @@ pub(super) fn check(parameters: &Parameters) -> Outcome {
         .map_or(Ok(()), |one| Err(Trouble(one.text)))
 }
 
-/// Checks the parameters of a new guest, or a change from the parameters `before`.
+/// Validates the parameters of a new guest, or a change from the parameters `before`.
 ///
 /// # Errors
-/// What is wrong with them, or a risk to the guest's data that it did not have before.
+/// Fails if the parameters are invalid, or add a risk to the guest's data.
 pub fn check_change(before: Option<&Parameters>, after: &Parameters) -> Outcome {
     let before = before.and_then(|before| Settings::new(before).ok());
     let known = before.map(|before| before.hazards()).unwrap_or_default();
@@ -200,14 +202,14 @@ pub fn check_change(before: Option<&Parameters>, after: &Parameters) -> Outcome 
         .map_or(Ok(()), |one| Err(Trouble(one.text)))
 }
 
-/// Whether the guest writes something that only `fence=none` accepts.
+/// Returns whether the guest writes storage that requires `fence=none`.
 #[must_use]
 pub fn needs_waiver(parameters: &Parameters) -> bool {
     Settings::new(parameters).is_ok_and(|settings| settings.unfenced().next().is_some())
 }
 
-/// The parts of this definition that the guest of this group gets only at its next boot. `running`
-/// is the key `running` of its resource. Returns `None` until its node has tried to apply them.
+/// Returns the parts of `definition` that take effect only at the guest's next boot, or `None`
+/// until its node has tried to apply them. `running` is the value of the resource's `running` key.
 #[must_use]
 pub fn pending(
     definition: &Definition,
@@ -219,10 +221,10 @@ pub fn pending(
     Some(running.pending(definition, &owner(cluster, group)))
 }
 
-/// The definition of a guest that libvirt has on this host, and that does not run.
+/// Returns the definition of a stopped libvirt guest on this host.
 ///
 /// # Errors
-/// When there is no such guest, or it runs.
+/// Fails if there is no such guest, or it is not shut off.
 pub fn defined_here(name: &str) -> Result<String, Trouble> {
     let virsh = Virsh::new(&Place::default(), name);
     let state = virsh.on_guest("domstate", &[])?;
@@ -235,7 +237,7 @@ pub fn defined_here(name: &str) -> Result<String, Trouble> {
     virsh.on_guest("dumpxml", &["--inactive", "--security-info"])
 }
 
-/// Does libvirt on this host start its guest of this name with the machine?
+/// Returns whether libvirt starts the guest `name` when this host boots.
 #[must_use]
 pub fn has_autostart(name: &str) -> bool {
     let link = format!("/etc/libvirt/qemu/autostart/{name}.xml");
@@ -251,10 +253,10 @@ pub fn enable_autostart(name: &str) -> Result<(), Trouble> {
     virsh.on_guest("autostart", &[]).map(drop)
 }
 
-/// Keeps libvirt on this host from starting its guest of this name with the machine.
+/// Keeps libvirt from starting the guest `name` when this host boots.
 ///
 /// # Errors
-/// When libvirt refuses.
+/// Fails if libvirt refuses.
 pub fn disable_autostart(name: &str) -> Result<(), Trouble> {
     let virsh = Virsh::new(&Place::default(), name);
     virsh.on_guest("autostart", &["--disable"]).map(drop)

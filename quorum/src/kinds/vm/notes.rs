@@ -1,4 +1,5 @@
-//! What the workers of one guest share on this host. A reboot removes the notes together with the guest.
+//! The state that a guest's workers share on this host. A reboot removes these notes together with
+//! the guest.
 
 use crate::host::confined_runtime_dir;
 use crate::kinds::{Outcome, Place, Trouble};
@@ -12,17 +13,17 @@ use std::fs::{File, create_dir_all, metadata, read, remove_file, rename, write};
 use std::path::PathBuf;
 use std::time::SystemTime;
 
-/// Who may freeze, thaw and kill the guest's process here.
+/// The worker that may freeze, thaw and kill the guest's process on this host.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) enum Holder {
     /// The resource, under this assignment.
     Guest(String),
-    /// The target's side of this migration.
+    /// The target endpoint of this migration.
     Copy(String),
 }
 
 impl Holder {
-    /// Its place in the log. The later of two holders has the right.
+    /// Returns the holder's log position. The later of two holders takes precedence.
     pub(super) fn position(&self) -> Option<Position> {
         let (Self::Guest(text) | Self::Copy(text)) = self;
         text.parse().ok()
@@ -35,21 +36,21 @@ pub(super) struct Sent {
     pub(super) migration: String,
     /// The assignment under which the guest ran.
     pub(super) assignment: String,
-    /// The length of the guest's log before it began.
+    /// The length of the guest's log before the migration began.
     pub(super) log_length: u64,
-    /// None until libvirt has ended it.
+    /// The result, or `None` until libvirt has finished the migration.
     pub(super) verdict: Option<String>,
 }
 
-/// The newest parameters of the guest. Those of a worker are from the moment of its start.
+/// The guest's latest parameters. A worker has only those from its start.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Current {
     pub(super) assignment: String,
     /// The digests of the parameters that these replace without a restart.
     pub(super) versions: Vec<String>,
-    /// As the database has them.
+    /// The parameters as stored in the database.
     pub(super) stored: BTreeMap<String, String>,
-    /// With the changes of the guest that the database does not have yet.
+    /// The definition, including the guest's changes that the database does not have yet.
     pub(super) definition: String,
 }
 
@@ -84,7 +85,7 @@ impl Notes {
         done.map_err(|why| Trouble(format!("{}: {why}", path.display())))
     }
 
-    /// Keeps other workers from changing the holder as long as the file lives.
+    /// Keeps other workers from changing the holder until the returned file is dropped.
     pub(super) fn lock(&self) -> Result<File, Trouble> {
         self.with("lock", |path| {
             let file = File::create(path)?;
@@ -123,12 +124,12 @@ impl Notes {
         let _was_gone = remove_file(self.path("holder"));
     }
 
-    /// When the last holder has let go.
+    /// Returns when the last holder released the guest.
     pub(super) fn let_go_at(&self) -> Option<SystemTime> {
         metadata(self.path("let-go")).ok()?.modified().ok()
     }
 
-    /// What has replaced the parameters of this place, if anything has.
+    /// Returns the parameters that supersede those in `place`, if any.
     pub(super) fn current(&self, place: &Place) -> Option<Current> {
         self.get("current").filter(|current: &Current| {
             current.assignment == place.assignment
@@ -150,7 +151,7 @@ impl Notes {
         self.put("reserved", &(assignment, disks))
     }
 
-    /// The guest has shut itself down under this assignment, and is to stay off.
+    /// Returns whether the guest shut itself down under this assignment and should stay off.
     pub(super) fn is_off(&self, assignment: &str) -> bool {
         self.get::<String>("off").as_deref() == Some(assignment)
     }
@@ -167,7 +168,8 @@ impl Notes {
         self.put("sent", sent)
     }
 
-    /// The guest is here again. A cluster that is created anew could give another migration the same position.
+    /// Forgets a completed migration once the guest is back. A recreated cluster could give another
+    /// migration the same position.
     pub(super) fn forget_departure(&self) {
         let verdict = self.sent().and_then(|sent| Verdict::of(&sent.verdict?));
         if verdict == Some(Verdict::Left) {

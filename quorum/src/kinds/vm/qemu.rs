@@ -1,4 +1,5 @@
-//! The process of a guest. It is found by libvirt's files, because it has to be frozen in time even if libvirt hangs.
+//! A guest's QEMU process. It is found through libvirt's files, because it must be frozen in time
+//! even if libvirt hangs.
 
 use super::xml::Element;
 use crate::host::now;
@@ -12,43 +13,43 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::{Duration, SystemTime};
 
-/// libvirt's records of running guests.
+/// The directory of libvirt's status files for running guests.
 pub(super) const RUNNING: &str = "/run/libvirt/qemu";
 const LOGS: &str = "/var/log/libvirt/qemu";
 /// A monitor gives up on a freeze after a second.
 const FREEZE_MAX: Duration = Duration::from_millis(700);
 /// A large guest takes seconds to give its memory back.
 const KILL_MAX: Duration = Duration::from_secs(30);
-/// The end of a guest's log that is searched.
+/// Number of trailing bytes of a guest's log that are searched.
 const LOG_BYTES: u64 = 16 << 10;
 
-/// A guest of this name on this host, if there is one.
+/// A handle to the guest of this name on this host, which need not exist.
 #[derive(Clone)]
 pub(super) struct Qemu {
     name: String,
-    /// As `cluster/group`.
+    /// The owning group, as `cluster/group`.
     pub(super) owner: String,
 }
 
-/// What libvirt has last recorded of a guest that exists.
+/// The contents of libvirt's status file for a guest.
 pub(super) struct Status {
     /// Such as `running` or `paused`.
     pub(super) state: String,
     /// Such as `user`, `ioerror` or `migration`.
     pub(super) reason: String,
-    /// libvirt has not ended a migration of it.
+    /// A migration of the guest is still in progress in libvirt.
     pub(super) is_migrating: bool,
     /// The target has confirmed its copy. libvirt never resumes this process, even after a restart.
     pub(super) has_left: bool,
-    /// A job that keeps libvirt from migrating it, such as `backup` or `block`.
+    /// A job that keeps libvirt from migrating the guest, such as `backup` or `block`.
     pub(super) job: Option<String>,
-    /// It has the mark of this group.
+    /// The guest has this group's mark.
     pub(super) is_ours: bool,
 }
 
 impl Status {
     fn parse(record: &str, owner: &str) -> Option<Self> {
-        // The <domain> can contain any text of an administrator.
+        // Search only before `<domain>`, which can contain arbitrary text from an administrator.
         let (head, domain) = record.split_once("<domain ")?;
         let value = |element: &str, name: &str| {
             let (tag, _) = head.split_once(element)?.1.split_once('>')?;
@@ -82,7 +83,8 @@ impl Qemu {
         Path::new(RUNNING).join(format!("{}.{ending}", self.name))
     }
 
-    /// Its process, unless that has ended. The number in the file may be another process's by now.
+    /// Returns QEMU's PID if it is running. The PID in the file may have been reused, so it is
+    /// verified.
     pub(super) fn pid(&self) -> Option<Pid> {
         let pid: i32 = read_to_string(self.file("pid")).ok()?.trim().parse().ok()?;
         let arguments = read(format!("/proc/{pid}/cmdline")).ok()?;
@@ -92,12 +94,12 @@ impl Qemu {
         (pid > 1 && options.any(|one| one == name.as_bytes())).then_some(Pid::from_raw(pid))
     }
 
-    /// What libvirt has recorded, which it may keep for a moment after the process has ended.
+    /// Reads libvirt's status file, which may briefly outlive the process.
     pub(super) fn recorded(&self) -> Option<Status> {
         Status::parse(&read_to_string(self.file("xml")).ok()?, &self.owner)
     }
 
-    /// The group's guest, if its process lives.
+    /// Returns the status of the group's guest, if its process is alive.
     pub(super) fn status(&self) -> Option<Status> {
         self.pid()?;
         self.recorded().filter(|status| status.is_ours)
@@ -119,7 +121,7 @@ impl Qemu {
         }))
     }
 
-    /// When its process was started.
+    /// Returns when the process was started.
     pub(super) fn started_at(&self) -> Option<SystemTime> {
         metadata(self.file("pid")).ok()?.modified().ok()
     }
@@ -131,13 +133,15 @@ impl Qemu {
 
     fn own_pid(&self) -> Option<Pid> {
         let pid = self.pid()?;
-        // In doubt it is ours: the caller has noted that this group has the name.
+        // Without a status file, assume that the guest is ours: the caller has recorded that this
+        // group holds the name.
         self.recorded()
             .is_none_or(|status| status.is_ours)
             .then_some(pid)
     }
 
-    /// Returns when no thread of it runs. A guest without a control group of its own is stopped by a signal.
+    /// Freezes the guest, and waits until no thread runs. A guest without its own cgroup gets
+    /// SIGSTOP instead.
     pub(super) fn freeze(&self) -> Outcome {
         let Some(pid) = self.own_pid() else {
             return Ok(());
@@ -146,7 +150,7 @@ impl Qemu {
         if scope.is_none() {
             let _gone = kill(pid, Signal::SIGSTOP);
         }
-        // A thread that waits in the kernel is caught before it returns.
+        // A thread that is blocked in the kernel is frozen before it returns to user space.
         let stands = || scope.as_ref().is_some_and(Cgroup::is_frozen) || threads_are(pid, "TtDZX");
         if wait(FREEZE_MAX, stands) {
             return Ok(());
@@ -166,14 +170,15 @@ impl Qemu {
         thawed.map_err(|why| Trouble(format!("the guest cannot be thawed: {why}")))
     }
 
-    /// After this the guest runs no instruction any more, frozen or not. Its process may take a while to go.
+    /// Sends SIGKILL. The guest runs no further instruction, frozen or not, but its process may
+    /// take a while to exit.
     pub(super) fn strike(&self) -> Option<Pid> {
         let pid = self.own_pid()?;
         let _gone = kill(pid, Signal::SIGKILL);
         Some(pid)
     }
 
-    /// Kills it, and returns when its process has gone.
+    /// Kills the guest, and waits until its process has exited.
     pub(super) fn kill(&self) -> Outcome {
         match self.strike() {
             Some(pid) if !wait(KILL_MAX, || threads_are(pid, "ZX")) => Err(Trouble(format!(
@@ -192,7 +197,8 @@ impl Qemu {
         metadata(self.log()).map_or(0, |log| log.len())
     }
 
-    /// Why libvirt has ended the guest, by what its log says after this length: `migrated`, `crashed`, `shutdown` and so on.
+    /// Returns why the guest terminated (`migrated`, `crashed`, `shutdown` and so on), according to
+    /// libvirt's log past the offset `after`.
     pub(super) fn ended_for(&self, after: u64) -> Option<String> {
         let length = self.log_length();
         if length == after {
@@ -208,7 +214,7 @@ impl Qemu {
         let text = String::from_utf8_lossy(&bytes);
         let (before, rest) = text.rsplit_once("+0000: shutting down, reason=")?;
         let reason = rest.lines().next()?;
-        // libvirt takes a signal to QEMU for a shutdown of the guest.
+        // libvirt mistakes a signal to QEMU for a guest shutdown.
         let was_killed = before
             .lines()
             .rev()
@@ -224,7 +230,7 @@ impl Qemu {
     }
 }
 
-/// Whether this became true in time.
+/// Polls `is_done`, and returns whether it became true within `timeout`.
 pub(super) fn wait(most: Duration, is_done: impl Fn() -> bool) -> bool {
     let began = now();
     while !is_done() {
@@ -237,7 +243,7 @@ pub(super) fn wait(most: Duration, is_done: impl Fn() -> bool) -> bool {
     true
 }
 
-/// Whether every thread of the process is in one of these states.
+/// Returns whether every thread of the process is in one of these states.
 fn threads_are(pid: Pid, states: &str) -> bool {
     let threads = read_dir(format!("/proc/{pid}/task"))
         .into_iter()
@@ -259,7 +265,8 @@ fn scope(pid: Pid) -> Option<Cgroup> {
     ))
 }
 
-/// The control group that libvirt has made for the guest. systemd thaws a scope before it stops it, and not the group below.
+/// Returns the cgroup that libvirt created for the guest. Prefers the scope's child cgroup, because
+/// systemd thaws only the scope before stopping it.
 fn scope_in(places: &str) -> Option<PathBuf> {
     let path = places.lines().find_map(|line| line.strip_prefix("0::/"))?;
     let names: Vec<&str> = path.split('/').collect();

@@ -1,4 +1,4 @@
-//! Waits for libvirt to write its record of a running guest, which it does at every event.
+//! Waits for libvirt to rewrite a running guest's status file, which it does at every event.
 
 use super::qemu::RUNNING;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -7,7 +7,7 @@ use std::os::fd::AsFd;
 use std::thread::sleep;
 use std::time::Duration;
 
-/// A watch on the records of all guests of this host.
+/// An inotify watch on the status files of all guests on this host.
 pub(crate) struct Records(Option<Inotify>);
 
 impl Records {
@@ -15,12 +15,12 @@ impl Records {
         Self(Inotify::init(InitFlags::IN_CLOEXEC | InitFlags::IN_NONBLOCK).ok())
     }
 
-    /// Returns when a record is replaced or removed, and after `limit` at the latest.
+    /// Waits up to `limit` for a status file to be replaced or removed.
     pub(crate) fn wait(&self, limit: Duration) {
         let Some(inotify) = &self.0 else {
             return sleep(limit);
         };
-        // The folder appears when libvirt first starts.
+        // The directory appears when libvirt first starts.
         let _not_yet = inotify.add_watch(
             RUNNING,
             AddWatchFlags::IN_MOVED_TO | AddWatchFlags::IN_DELETE,

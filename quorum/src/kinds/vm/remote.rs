@@ -9,7 +9,8 @@ use data_encoding::HEXLOWER;
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
 
-/// The sockets of the modular and of the monolithic daemon, in the order in which `virsh` tries them.
+/// The sockets of the modular and of the monolithic daemon, in the order in which `virsh` tries
+/// them.
 pub(super) const SOCKETS: [&str; 2] = ["/run/libvirt/virtqemud-sock", "/run/libvirt/libvirt-sock"];
 
 const PROGRAM: u32 = 0x2000_8086;
@@ -39,7 +40,7 @@ fn length(bytes: usize) -> io::Result<u32> {
     u32::try_from(bytes).map_err(io::Error::other)
 }
 
-/// A string in XDR.
+/// Encodes a string in XDR.
 fn string(text: &str) -> io::Result<Vec<u8>> {
     let mut bytes = numbers(&[length(text.len())?]);
     bytes.extend(text.as_bytes());
@@ -97,7 +98,8 @@ mod tests {
     use std::net::Shutdown;
     use std::os::unix::net::UnixStream;
 
-    /// Whether this reply counts as a resumed guest, and all that the daemon has received.
+    /// Returns whether this reply counts as a resumed guest, and the bytes that the daemon
+    /// received.
     fn resume(reply: &[u32]) -> (bool, Vec<u8>) {
         let (ours, mut daemon) = UnixStream::pair().unwrap();
         let admitted = [36, PROGRAM, 1, 66, 1, 1, 0, 1, 0];

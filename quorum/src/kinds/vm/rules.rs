@@ -7,7 +7,7 @@ use super::settings::Settings;
 use super::storage::{Access, Medium, Storage};
 use super::xml::Element;
 
-/// Names that a kernel gives in the order in which it finds disks.
+/// Prefixes of device names that depend on the order in which the kernel finds disks.
 const PASSING_NAMES: [&str; 5] = ["/dev/sd", "/dev/vd", "/dev/xvd", "/dev/nvme", "/dev/dm-"];
 
 /// One risk.
@@ -15,7 +15,8 @@ const PASSING_NAMES: [&str; 5] = ["/dev/sd", "/dev/vd", "/dev/xvd", "/dev/nvme",
 pub(super) struct Hazard {
     /// The risk and its remedy.
     pub(super) text: String,
-    /// Every version refuses it, so only a change of the running guest can have brought it.
+    /// Every version rejects this risk, so only a change to the running guest can have introduced
+    /// it.
     pub(super) is_fault: bool,
 }
 
@@ -24,7 +25,7 @@ const fn warning(text: String) -> Hazard {
     Hazard { text, is_fault }
 }
 
-/// The reason why this storage is not the same on every node, as far as its name shows.
+/// Returns a hazard if the storage's name shows that it differs between nodes.
 pub(super) fn of_one_host(storage: &Storage, is_shared: bool) -> Option<Hazard> {
     let name = &storage.name;
     let is_passing = PASSING_NAMES.iter().any(|one| name.starts_with(one));
@@ -64,7 +65,7 @@ pub(super) fn cached(name: &str) -> Hazard {
 }
 
 impl Settings {
-    /// What the guest writes, and no reservation can protect.
+    /// Returns the written storage that no reservation can protect.
     pub(super) fn unfenced(&self) -> impl Iterator<Item = &Storage> {
         self.storage()
             .filter(|one| one.is_written() && one.medium != Medium::Block)
@@ -95,7 +96,7 @@ impl Settings {
         all
     }
 
-    /// What keeps libvirt from migrating the guest.
+    /// Returns the feature that keeps libvirt from migrating the guest, if any.
     fn immobile(&self) -> Option<&'static str> {
         let definition = &self.definition;
         let has = |kind, test: fn(&Element) -> bool| definition.devices(kind).any(test);

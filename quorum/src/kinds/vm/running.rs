@@ -27,22 +27,22 @@ const SOURCE: [&str; 5] = ["auth", "source", "backingStore", "mirror", "encrypti
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Running {
-    /// Tells this boot from others. It is empty for a guest that version 0.1.2 has booted.
+    /// Identifies this boot. Empty for a guest that version 0.1.2 booted.
     pub(super) boot: String,
-    /// The boot digest of the parameters with which it booted.
+    /// The boot digest of the parameters with which the guest booted.
     pub(super) digest: String,
     /// The checksum of the last definition whose live changes have all been tried.
     pub(super) tried: u32,
     /// The targets of the disks whose files have changed under the guest, in any boot.
     pub(super) exchanged: BTreeSet<String>,
-    /// By target, such as `vda`.
+    /// The image chain of each disk, by target such as `vda`.
     disks: BTreeMap<String, Chain>,
     /// The checksum of each part of the definition that the guest has.
     parts: BTreeMap<String, u32>,
 }
 
-/// The checksums of a disk's image with the destination of its block job, and of its backing files.
-/// A definition can leave the backing files to libvirt.
+/// Two checksums of a disk: of its image and block job destination, and of its backing files. The
+/// second is `None` if a definition leaves the backing files to libvirt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Chain(u32, Option<u32>);
 
@@ -84,7 +84,7 @@ fn checksum(elements: &[Element]) -> u32 {
     crc32fast::hash(text.as_bytes())
 }
 
-/// The parts of a definition that change one by one, by the names that `status` shows.
+/// Splits a definition into independently changeable parts, named as `status` shows them.
 pub(super) fn parts_of(definition: &Definition, owner: &str) -> BTreeMap<String, Vec<Element>> {
     let mut parts: BTreeMap<String, Vec<Element>> = BTreeMap::new();
     let mut put = |name: String, element| parts.entry(name).or_default().push(element);
@@ -128,7 +128,7 @@ pub(super) fn parts_of(definition: &Definition, owner: &str) -> BTreeMap<String,
     parts
 }
 
-/// A disk of libvirt's record as a definition would have it.
+/// Converts a disk from libvirt's status file to its form in a definition.
 pub(super) fn storable(live: &Element) -> Element {
     let mut disk = live.clone();
     disk.edit_all(&|element| {
@@ -150,7 +150,7 @@ pub(super) fn storable(live: &Element) -> Element {
     disk
 }
 
-/// Whether libvirt has left out this source at the boot, as its startup policy allows.
+/// Returns whether libvirt omitted this source at boot, as its startup policy allows.
 fn was_left_out(stored: &Element) -> bool {
     let is_optional = stored.get_at("source", "startupPolicy") == Some("optional");
     is_optional && storage::source_of(stored).is_some_and(|(_, name)| !Path::new(&name).exists())
@@ -227,7 +227,7 @@ impl Running {
         self.parts.contains_key(name)
     }
 
-    /// The guest now has this part, or none of this name.
+    /// Records that the guest now has this part, or no longer has it if `part` is `None`.
     pub(super) fn set_part(&mut self, name: &str, part: Option<&[Element]>) {
         match part {
             Some(part) => self.parts.insert(name.to_owned(), checksum(part)),
@@ -283,7 +283,7 @@ impl Running {
                     take_source(stored, disk);
                     self.exchanged.insert(target.to_owned());
                 }
-                // The operator has removed it, and that is pending.
+                // The operator has removed the disk, and the removal is pending.
                 None if known.is_some() => {
                     self.disks.insert(target.to_owned(), chain);
                     continue;

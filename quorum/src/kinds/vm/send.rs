@@ -1,9 +1,10 @@
-//! The source copies the guest, and finds out how libvirt has ended that.
+//! Runs a live migration on the source node, and determines its outcome.
 //!
 //! Invariants:
-//! * a migration is begun once: a worker that is started again aborts it, or repeats the verdict that was noted;
-//! * the end of `virsh` is no verdict: libvirt must have ended the guest, or have no job on it;
-//! * a missing guest has left only if libvirt says so.
+//! * a migration is begun once: a restarted worker aborts it, or repeats the recorded verdict;
+//! * the exit of `virsh` is not a verdict: libvirt must have terminated the guest, or have no job
+//!   on it;
+//! * a missing guest counts as migrated only if libvirt says so.
 
 use super::Machine;
 use super::notes::Sent;
@@ -24,17 +25,19 @@ use std::sync::mpsc::{Sender, TryRecvError, channel};
 use std::thread::{Builder, sleep};
 use std::time::Duration;
 
-/// The longest time between two looks at the migration. Each change of libvirt's record brings one.
+/// Longest interval between checks of the migration. Each change of libvirt's status file also
+/// triggers one.
 const LOOK: Duration = Duration::from_millis(10);
-/// From one report of progress, or one request to abort, to the next.
+/// Interval between progress reports, and between abort requests.
 const PROGRESS: Duration = Duration::from_secs(1);
-/// libvirt is restarted if it has not ended an aborted migration after this time. Guests outlive that.
+/// libvirt is restarted if an aborted migration has not ended after this time. Guests survive the
+/// restart.
 const ABORT_MAX: Duration = Duration::from_mins(1);
-/// The same while the guest is paused.
+/// The shorter limit that applies while the guest is paused.
 const PAUSED_MAX: Duration = Duration::from_secs(10);
-/// A libvirt that takes longer is asked again.
+/// Timeout after which a request to libvirt is retried.
 const ASK_MAX: Duration = Duration::from_secs(5);
-/// A pause for one of these reasons is not the migration's, and is left to the checks of the guest.
+/// Pause reasons that are unrelated to the migration, and are left to the guest's checks.
 const OTHER_PAUSES: [&str; 4] = ["user", "ioerror", "watchdog", "panicked"];
 
 /// Closing a watch takes the kernel several milliseconds, so this one lasts as long as the worker.
@@ -42,7 +45,7 @@ static RECORDS: LazyLock<Records> = LazyLock::new(Records::watch);
 
 enum News {
     Progress(String),
-    /// It is being aborted, for this reason.
+    /// The migration is being aborted for this reason.
     Aborted(String),
     Ended(Result<String, Trouble>),
 }
@@ -82,16 +85,17 @@ impl Machine {
         sent.verdict = Some(verdict.to_string());
         self.notes.note_sent(&sent)?;
         if verdict == Verdict::Left {
-            // libvirt is ending it, too, and takes longer.
+            // libvirt is terminating the old process too, but takes longer.
             self.qemu.strike();
         }
         Ok(verdict)
     }
 
-    /// Whether the target has confirmed the copy. libvirt's record shows that first, and its log
-    /// keeps it after the process has ended.
+    /// Returns whether the target has confirmed the copy. libvirt's status file shows that first,
+    /// and its log still does after the process has exited.
     fn has_left(&self, sent: &Sent) -> bool {
-        // Between the two, the old process hands its SPICE clients over, so it must not be killed.
+        // Between the status change and the log entry, the old process hands over its SPICE clients
+        // and must not be killed.
         let mut displays = self.settings.definition.devices("graphics");
         let has_spice = displays.any(|one| one.get("type") == Some("spice"));
         let status = self.qemu.recorded().filter(|_| !has_spice);
@@ -99,7 +103,7 @@ impl Machine {
             || self.qemu.ended_for(sent.log_length).as_deref() == Some("migrated")
     }
 
-    /// Returns when the guest has left, or with the reason for which `virsh` has ended.
+    /// Runs the migration until the guest has left, or returns why `virsh` failed.
     fn copy(&self, sent: &Sent, say: &mut dyn FnMut(&str)) -> Result<(), String> {
         let (news_in, news) = channel();
         let spawn = |work: Box<dyn FnOnce() + Send>| {
@@ -108,7 +112,7 @@ impl Machine {
         };
         spawn(Box::new(self.follower(news_in.clone())))?;
         spawn(Box::new(self.command(news_in)))?;
-        // The guest stands still until this thread has reported.
+        // The guest stays paused until this thread has reported.
         let _as_it_is = make_thread_preferred();
         let (mut aborted, mut ends_by) = (None, None);
         while !self.has_left(sent) {
@@ -134,7 +138,8 @@ impl Machine {
         Ok(())
     }
 
-    /// `virsh` leads both libvirts through the migration, so nothing ends the guest here after it has gone.
+    /// Returns the task that runs `virsh migrate`. `virsh` drives both libvirt daemons, so once it
+    /// has exited nothing terminates the local guest.
     fn command(&self, news: Sender<News>) -> impl FnOnce() + Send + use<> {
         let (virsh, is_shared) = (self.virsh.clone(), self.settings.is_shared);
         let (uri, stream) = (
@@ -197,7 +202,7 @@ impl Machine {
         }
     }
 
-    /// Waits until libvirt has ended a migration that failed for this reason, as far as `virsh` knew.
+    /// Waits until libvirt has finished a migration that `virsh` reported as failed with `why`.
     fn settle(&self, sent: &Sent, why: String, say: &mut dyn FnMut(&str)) -> Verdict {
         let began = now();
         let mut restarted_at = began;
@@ -251,19 +256,19 @@ impl Machine {
                 Duration::from_secs(10),
             );
             errand.command().args(["try-restart", "--no-block", unit]);
-            // A host has one of the two.
+            // A host has only one of the two units.
             let _not_here = errand.run(&mut |_| Ok(Heard::Words));
         }
     }
 
-    /// The log says that the guest stays.
+    /// Resumes the guest on the source, once the cluster's log says that it stays.
     pub(super) fn resume_in_place(&self) -> Result<Verdict, Trouble> {
         let resumed = self.resume();
         let verdict = match self.qemu.status() {
             Some(_) => resumed.map(|()| Verdict::Runs(String::new()))?,
             None => Verdict::Lost,
         };
-        // From here on the checks of the guest count again.
+        // Recording the verdict re-enables the guest's checks.
         if let Some(sent) = self.notes.sent() {
             let verdict = Some(verdict.to_string());
             self.notes.note_sent(&Sent { verdict, ..sent })?;

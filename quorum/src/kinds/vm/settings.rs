@@ -1,4 +1,4 @@
-//! The parameters of a guest, checked without a look at the host.
+//! The parameters of a guest, validated without inspecting the host.
 
 use super::definition::Definition;
 use super::storage::Storage;
@@ -29,7 +29,7 @@ const PARAMETERS: [&str; 16] = [
     ADOPT,
 ];
 
-/// The parameters, checked.
+/// The validated parameters.
 #[derive(Clone)]
 pub(super) struct Settings {
     pub(super) definition: Definition,
@@ -39,7 +39,7 @@ pub(super) struct Settings {
     pub(super) is_waived: bool,
     /// False for a guest that keeps the rules of version 0.1.2.
     pub(super) is_strict: bool,
-    /// The directories and devices that other resources of the group bring.
+    /// The directories and devices that other resources of the group provide.
     within: Vec<PathBuf>,
     /// The operator confirms that all nodes see the same files, whatever their file system is.
     pub(super) is_shared: bool,
@@ -49,10 +49,10 @@ pub(super) struct Settings {
     pub(super) stays_off: bool,
     /// The images that the operator has chosen for the next boot.
     pub(super) boot_from: Vec<String>,
-    /// libvirt on the target, with `{address}` and `{node}` still to be replaced.
+    /// The URI template for libvirt on the target, with the placeholders `{address}` and `{node}`.
     pub(super) uri: String,
     pub(super) migration_max: Duration,
-    /// In MiB/s.
+    /// The migration bandwidth limit in MiB/s.
     pub(super) bandwidth: Option<u64>,
     pub(super) has_tls: bool,
 }
@@ -129,12 +129,12 @@ impl Settings {
         })
     }
 
-    /// Whether another resource of the group brings this, and fences it.
+    /// Returns whether another resource of the group provides and fences this path.
     pub(super) fn is_brought(&self, name: &str) -> bool {
         self.within.iter().any(|at| Path::new(name).starts_with(at))
     }
 
-    /// What the guest uses, except for what its group brings.
+    /// Returns the guest's storage, except what its group provides.
     pub(super) fn storage(&self) -> impl Iterator<Item = &Storage> {
         let all = self.definition.storage.iter();
         all.filter(|one| !self.is_brought(&one.name))

@@ -1,4 +1,5 @@
-//! The steps of a live migration. Each is a worker that is online when it has its verdict, which is its remark.
+//! The steps of a live migration. Each step is a worker that comes online once it has a verdict,
+//! and reports the verdict as its remark.
 
 use super::Machine;
 use super::census::Census;
@@ -20,7 +21,7 @@ pub(super) struct Worker {
 }
 
 impl Machine {
-    /// The migration of a step: its side runs under that position.
+    /// Returns the migration's log position, which its endpoints use as their assignment.
     pub(super) fn migration(&self) -> &str {
         &self.place.assignment
     }
@@ -38,13 +39,13 @@ impl Machine {
         }
     }
 
-    /// libvirt on the target.
+    /// Returns the URI of libvirt on the target.
     pub(super) fn target_uri(&self) -> String {
         let uri = self.settings.uri.replace("{node}", self.parameter(TARGET));
         uri.replace("{address}", &self.target_address())
     }
 
-    /// Makes room for the copy, and takes charge of it.
+    /// Prepares the target: becomes the guest's holder, and removes any leftover process.
     fn receive(&self) -> Outcome {
         let own = Holder::Copy(self.migration().to_owned());
         let _alone = self.notes.lock()?;
@@ -64,7 +65,8 @@ impl Machine {
         self.remove()
     }
 
-    /// An older swtpm keeps its lock on the shared state, so the copy would fail after other resources have stopped.
+    /// An older swtpm keeps its lock on the shared state, so the copy would fail after other
+    /// resources have stopped.
     fn can_hand_over_tpm(&self) -> Outcome {
         if !self.settings.definition.has_tpm() {
             return Ok(());
@@ -79,7 +81,8 @@ impl Machine {
         ))
     }
 
-    /// Checks that the guest runs, that libvirt on the target answers, and that it has the CPU that the guest sees now.
+    /// Checks that the guest runs, that libvirt on the target responds, and that the target
+    /// supports the guest's current CPU.
     fn can_leave(&self) -> Outcome {
         let job = match self.qemu.status() {
             Some(status) if status.state == "running" => status.job,
@@ -114,8 +117,8 @@ impl Machine {
                 "the guest has a {job} job: wait for its end, or abort it with virsh {command} {name}"
             )));
         }
-        // This has the features that the guest sees. `--migratable` has those that it was defined
-        // with.
+        // A plain dump has the CPU features that the guest sees, whereas `--migratable` has those
+        // that it was defined with.
         let domain = Element::parse(&self.virsh.on_guest("dumpxml", &[])?)?;
         has_its_files(&domain)?;
         let compared = match domain.get_at("cpu", "mode") {
@@ -131,7 +134,8 @@ impl Machine {
     }
 }
 
-/// A guest keeps a deleted file open, such as an installation medium, but its copy cannot open it.
+/// Checks that the guest's files still exist. The source keeps a deleted file open, such as an
+/// installation medium, but the target cannot open it.
 fn has_its_files(domain: &Element) -> Outcome {
     let disks = domain
         .at("devices")
@@ -159,7 +163,8 @@ impl Worker {
         }
     }
 
-    /// Whether the guest on this host is the copy of this migration, which the resource has not taken over.
+    /// Returns whether the local guest is this migration's copy, and the resource has not taken it
+    /// over.
     fn has_copy(&self) -> bool {
         let own = Holder::Copy(self.machine.migration().to_owned());
         self.step == Step::Receive && self.machine.notes.is_held_by(&own)
@@ -217,7 +222,7 @@ impl Kind for Worker {
             return Ok(());
         }
         let _alone = self.machine.notes.lock()?;
-        // The resource may have taken it over meanwhile.
+        // The resource may have taken over the guest in the meantime.
         if self.has_copy() {
             self.machine.remove()?;
             self.machine.notes.let_go();

@@ -15,39 +15,40 @@ const QEMU_OPTIONS: [&str; 12] = [
     "virtfs",
 ];
 
-/// Something that every node has to see.
+/// A storage object that must be accessible on every node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Storage {
     pub(super) medium: Medium,
-    /// Its path, or its name in a pool or on a server.
+    /// The path, or the name in a pool or on a server.
     pub(super) name: String,
     pub(super) access: Access,
-    /// It is a disk whose writes pass through the page cache of the host.
+    /// Whether this is a disk whose writes pass through the host's page cache.
     pub(super) is_cached: bool,
-    /// Version 0.1.2 ignored it, so a guest of that version may lack what it needs.
+    /// Version 0.1.2 did not check this storage, so a guest from that version may not meet its
+    /// requirements.
     pub(super) was_ignored: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Medium {
     Block,
-    /// A file or a folder.
+    /// A file or directory.
     File,
-    /// The folder in which libvirt keeps firmware variables or the state of a TPM.
+    /// The directory in which libvirt keeps firmware variables or TPM state.
     State(&'static str),
     /// A volume of this pool.
     Volume(String),
     Network,
-    /// Its name means something else on each host, or is not understood.
+    /// Storage that differs between hosts, or is not recognised.
     Local,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Access {
-    /// The guest boots without it.
+    /// The guest can boot without the storage.
     Optional,
     Read,
-    /// Several guests write it, and coordinate that themselves.
+    /// Several guests write the storage, and coordinate among themselves.
     Shared,
     /// The guest expects to be the only writer.
     Exclusive,
@@ -69,8 +70,8 @@ impl Storage {
     }
 }
 
-/// What the `<source>` of a `<disk>`, `<backingStore>`, `<mirror>`, `<dataStore>` or `<nvram>`
-/// names. Returns `None` for an empty drive.
+/// Parses the `<source>` of a `<disk>`, `<backingStore>`, `<mirror>`, `<dataStore>` or `<nvram>`.
+/// Returns `None` for an empty drive.
 pub(super) fn source_of(holder: &Element) -> Option<(Medium, String)> {
     let source = holder.at("source")?;
     let kind = holder.get("type").unwrap_or("file");
@@ -99,7 +100,7 @@ fn on_network(source: &Element) -> (Medium, String) {
                 name == "localhost" || name.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
             })
     };
-    // The local daemon of these protocols is only the way into a cluster.
+    // With these protocols, a local daemon is only a gateway to a storage cluster.
     let is_gateway = ["gluster", "rbd", "sheepdog"].contains(&protocol);
     let is_local = !is_gateway && source.all("host").any(is_here);
     let host = source.at("host");
@@ -192,7 +193,7 @@ pub(super) fn of_domain(domain: &Element, guest: &str) -> Result<Vec<Storage>, T
     Ok(all)
 }
 
-/// The storage of a device that is no disk and no TPM.
+/// Returns the storage of a device other than a disk or TPM.
 fn of_device(device: &Element) -> Option<Storage> {
     let access = if device.has("readonly") {
         Access::Read
@@ -209,7 +210,7 @@ fn of_device(device: &Element) -> Option<Storage> {
                 source("socket").unwrap_or("the <filesystem>"),
             ),
         },
-        // Other memory has a path only to choose its pages.
+        // Other memory models use a path only to select their backing pages.
         ("memory", _) if matches!(device.get("model"), Some("nvdimm" | "virtio-pmem")) => {
             let is_read = device.has("target/readonly");
             let access = if is_read { Access::Read } else { access };
@@ -229,7 +230,8 @@ fn of_device(device: &Element) -> Option<Storage> {
     Some(Storage::new(medium, name, access))
 }
 
-/// The folder counts, because libvirt creates the file at the first boot.
+/// Returns the file's directory as the storage, because libvirt creates the file only at the first
+/// boot.
 fn state_in_folder_of(file: &str, what: &'static str) -> Storage {
     let folder = Path::new(file).parent().unwrap_or(Path::new("/"));
     Storage::new(

@@ -1,4 +1,4 @@
-//! What libvirt is asked to do, through its own client.
+//! Sends requests to libvirt through `virsh`.
 
 use super::xml::Element;
 use crate::kinds::errand::{Errand, Heard, Sign};
@@ -6,13 +6,14 @@ use crate::kinds::{Outcome, Place, Trouble};
 use std::ffi::OsStr;
 use std::time::Duration;
 
-/// libvirt on this host.
+/// The URI of libvirt on this host.
 pub(super) const HERE: &str = "qemu:///system";
-/// What an ordinary request may take.
+/// Timeout of an ordinary request.
 pub(super) const ANSWER_MAX: Duration = Duration::from_secs(20);
-/// The longest answer: a definition, or the capabilities of a host.
+/// Maximum output in bytes. The largest replies are a definition and a host's capabilities.
 const OUTPUT_MAX: usize = 1 << 20;
-/// A libvirt that is silent for eight seconds counts as gone. A guest may be paused for that time.
+/// Keepalive options that treat libvirt as dead after eight seconds without a reply. A guest may be
+/// paused for that long.
 const KEEPALIVE: [&str; 4] = ["--keepalive-interval", "2", "--keepalive-count", "3"];
 /// The file from which a command reads its input.
 pub(super) const INPUT: &str = "/dev/stdin";
@@ -32,7 +33,7 @@ impl Virsh {
         }
     }
 
-    /// What this command prints, or libvirt's error.
+    /// Runs `virsh`, and returns its output or libvirt's error.
     pub(super) fn run(
         &self,
         uri: &str,
@@ -64,7 +65,7 @@ impl Virsh {
         Ok(String::from_utf8_lossy(&output).into_owned())
     }
 
-    /// A command about the guest on this host.
+    /// Runs a command for the guest on this host.
     pub(super) fn on_guest(&self, command: &str, more: &[&str]) -> Result<String, Trouble> {
         self.on_guest_within(command, more, ANSWER_MAX)
     }
@@ -85,7 +86,7 @@ impl Virsh {
         self.run(uri, &words, "", ANSWER_MAX).map(drop)
     }
 
-    /// Checks that it also has the CPU of this domain.
+    /// Checks that the hypervisor at `uri` supports the domain's machine type and CPU.
     pub(super) fn has_cpu(&self, uri: &str, domain: &Element) -> Outcome {
         let Some(cpu) = domain.at("cpu").filter(|_| compares_cpus(domain)) else {
             return self.has_machine(uri, domain);
@@ -107,22 +108,22 @@ impl Virsh {
         Ok(path.trim().to_owned())
     }
 
-    /// The names of the snapshots that libvirt knows of the guest.
+    /// Returns the names of the guest's snapshots in libvirt.
     pub(super) fn snapshots(&self) -> Result<Vec<String>, Trouble> {
         let list = self.on_guest("snapshot-list", &["--name"])?;
         let names = list.lines().filter(|line| !line.is_empty());
         Ok(names.map(str::to_owned).collect())
     }
 
-    /// One of the numbers that `domjobinfo --rawstats` prints.
+    /// Extracts a number from the output of `domjobinfo --rawstats`.
     pub(super) fn figure(stats: &str, name: &str) -> Option<u64> {
         let mut lines = stats.lines().filter_map(|line| line.split_once(':'));
         lines.find(|(one, _)| *one == name)?.1.trim().parse().ok()
     }
 }
 
-/// Whether libvirt can compare CPUs of this domain's architecture. Otherwise the start or the
-/// migration finds out.
+/// Returns whether libvirt can compare CPUs of this domain's architecture. If not, a mismatch shows
+/// only at the start or migration.
 pub(super) fn compares_cpus(domain: &Element) -> bool {
     let arch = domain
         .get_at("os/type", "arch")
@@ -146,7 +147,7 @@ fn hypervisor<'a>(domain: &'a Element, emulator_option: &'a str) -> Vec<&'a str>
     given.flatten().collect()
 }
 
-/// libvirt's own message. The line before it only repeats the command.
+/// Extracts libvirt's own error message. The line before it only repeats the command.
 fn cause(errors: &str, status: i32) -> String {
     let last = errors.rsplit("\nerror: ").next().unwrap_or(errors);
     let words: Vec<&str> = last

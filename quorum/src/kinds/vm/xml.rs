@@ -1,4 +1,4 @@
-//! XML as a tree that can be edited. It is read within bounds, and written on one line or indented.
+//! An editable XML tree. It is parsed with a depth limit, and written on one line or indented.
 
 use crate::kinds::Trouble;
 use roxmltree::{Document, Node};
@@ -10,10 +10,10 @@ const DEPTH_MAX: usize = 96;
 /// An element without its comments and indentation.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Element {
-    /// With its prefix. A piece of text is an element without a name.
+    /// The name, including its prefix. Empty for a text node.
     pub(super) name: String,
     pub(super) namespace: Option<String>,
-    /// Declarations of namespaces come first.
+    /// The attributes, with namespace declarations first.
     attributes: Vec<(String, String)>,
     pub(super) children: Vec<Self>,
     words: String,
@@ -44,7 +44,7 @@ impl Element {
         }
     }
 
-    /// The root of this document.
+    /// Parses a document and returns its root.
     pub(super) fn parse(text: &str) -> Result<Self, Trouble> {
         if is_too_deep(text) {
             return Err(Trouble(format!(
@@ -97,12 +97,12 @@ impl Element {
         }
     }
 
-    /// Its children with this name.
+    /// Returns the children with this name.
     pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Self> + Clone {
         self.children.iter().filter(move |one| one.name == name)
     }
 
-    /// The first element at this path below it, such as `os/type`.
+    /// Returns the first element at a relative path, such as `os/type`.
     pub(super) fn at(&self, path: &str) -> Option<&Self> {
         path.split('/').try_fold(self, |element, name| {
             element.children.iter().find(|one| one.name == name)
@@ -113,7 +113,7 @@ impl Element {
         self.at(path).is_some()
     }
 
-    /// Its first child with this name, which is added if there is none.
+    /// Returns the first child with this name, adding one if necessary.
     pub(super) fn child_mut(&mut self, name: &str) -> &mut Self {
         let found = self.children.iter().position(|one| one.name == name);
         let index = found.unwrap_or_else(|| {
@@ -150,13 +150,13 @@ impl Element {
         (!words.is_empty()).then_some(words)
     }
 
-    /// Itself and all elements below it.
+    /// Returns this element and all its descendants.
     pub(super) fn descendants(&self) -> Vec<&Self> {
         let below = self.children.iter().flat_map(Self::descendants);
         [self].into_iter().chain(below).collect()
     }
 
-    /// Edits itself, and then every element that is below it afterwards.
+    /// Applies `edit` to this element, and then recursively to its resulting children.
     pub(super) fn edit_all(&mut self, edit: &impl Fn(&mut Self)) {
         edit(self);
         for child in &mut self.children {
@@ -164,7 +164,7 @@ impl Element {
         }
     }
 
-    /// One element to a line.
+    /// Formats the tree with one element per line.
     pub(super) fn indented(&self) -> String {
         let mut text = String::new();
         self.indent(&mut text, "");
@@ -172,7 +172,7 @@ impl Element {
     }
 
     fn indent(&self, text: &mut String, margin: &str) {
-        // White space beside text would become a part of that text.
+        // Whitespace next to a text node would become part of the text.
         if self.children.is_empty() || self.children.iter().any(|one| one.name.is_empty()) {
             let _ = writeln!(text, "{margin}{self}");
             return;
@@ -193,7 +193,7 @@ impl Element {
     }
 }
 
-/// On one line.
+/// Formats the element on one line.
 impl fmt::Display for Element {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.name.is_empty() {

@@ -1,11 +1,12 @@
-//! Paths and queries of requests, as users' text goes into them and comes out again.
+//! Percent-encodes and decodes the paths and queries of requests.
 
 #[cfg(feature = "cluster")]
 use hyper::Uri;
 #[cfg(feature = "cluster")]
 use std::collections::BTreeMap;
 
-/// A path with its query. Names of groups and keys stay as they are, any other character is written as `%xx`.
+/// Builds a URI from a path and a query. The characters of group names and keys are kept, and all
+/// others are written as `%xx`.
 pub(super) fn uri(path: &str, query: &[(&str, &str)]) -> String {
     let mut uri = String::new();
     escape(&mut uri, path, b"/-_.~:@+=");
@@ -18,13 +19,13 @@ pub(super) fn uri(path: &str, query: &[(&str, &str)]) -> String {
     uri
 }
 
-/// The path as its sender wrote it. What is no text in UTF-8 names nothing, and is shown as it looks.
+/// Returns the decoded path. Invalid UTF-8 matches no name, and is converted lossily.
 #[cfg(feature = "cluster")]
 pub(super) fn path(uri: &Uri) -> String {
     plain(uri.path(), false)
 }
 
-/// What stands behind the question mark: names with their values, or with nothing.
+/// Returns the decoded query parameters. A missing value is empty.
 #[cfg(feature = "cluster")]
 pub(super) fn query(uri: &Uri) -> BTreeMap<String, String> {
     let parts = uri.query().into_iter().flat_map(|query| query.split('&'));
@@ -35,7 +36,7 @@ pub(super) fn query(uri: &Uri) -> BTreeMap<String, String> {
     parts.filter(|part| !part.is_empty()).map(pair).collect()
 }
 
-/// The text as it was before it was put into an address. Forms write a space as `+`.
+/// Decodes percent escapes and, in form encoding, `+` as a space.
 #[cfg(feature = "cluster")]
 fn plain(text: &str, is_of_form: bool) -> String {
     let mut bytes = Vec::with_capacity(text.len());
@@ -60,7 +61,7 @@ fn plain(text: &str, is_of_form: bool) -> String {
 #[cfg(feature = "cluster")]
 fn hexadecimal(digits: [u8; 2]) -> Option<u8> {
     let text = str::from_utf8(&digits).ok()?;
-    // `from_str_radix` takes a sign, too.
+    // `from_str_radix` would also accept a sign.
     let plain = digits.iter().all(u8::is_ascii_hexdigit);
     u8::from_str_radix(text, 16).ok().filter(|_| plain)
 }

@@ -1,4 +1,4 @@
-//! A request as the node gets it, and how its typed form is read from the path, the query and the body.
+//! An incoming request, and the parsing of its typed form from the path, query and body.
 
 use super::Problem;
 use super::reply::Reply;
@@ -13,53 +13,53 @@ use serde::de::{
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
-/// A request, and the way back.
+/// An incoming request with its reply handle.
 #[derive(Debug)]
 pub struct Ask {
-    /// Who asks.
+    /// The requester.
     pub who: Who,
-    /// To look, or to change.
+    /// Whether the request reads or changes.
     pub verb: Verb,
-    /// What for: `/groups/web`.
+    /// The path, such as `/groups/web`.
     pub path: String,
-    /// What stands behind the question mark.
+    /// The query parameters.
     pub query: BTreeMap<String, String>,
-    /// Until when its sender waits.
+    /// When the requester stops waiting.
     pub until: Instant,
-    /// The way back.
+    /// The handle for sending the reply.
     pub reply: Reply,
     pub(super) body: Bytes,
     pub(super) way: Way,
-    /// Its path began with `/v1`.
+    /// Whether the path began with `/v1`.
     pub(super) is_versioned: bool,
 }
 
 /// How a request has reached this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Way {
-    /// By the Unix socket.
+    /// Through the Unix socket.
     Socket,
-    /// By HTTPS, with a token that covers this very request.
+    /// Over HTTPS, with a token that authorizes this request.
     Token,
 }
 
 impl Ask {
-    /// May its sender make the change that it asks for?
+    /// Returns whether the requester may make the requested change.
     #[must_use]
     pub fn may_change(&self) -> bool {
         self.is_remote() || self.who.is_operator()
     }
 
-    /// Has it come over the network?
+    /// Returns whether the request arrived over the network.
     #[must_use]
     pub fn is_remote(&self) -> bool {
         self.way == Way::Token
     }
 
-    /// What was sent with it.
+    /// Parses the JSON body.
     ///
     /// # Errors
-    /// A problem to answer with.
+    /// Returns the problem to reply with if the body is invalid.
     pub fn body<T: DeserializeOwned>(&self) -> Result<T, Problem> {
         let bytes: &[u8] = if self.body.is_empty() {
             b"null"
@@ -70,26 +70,27 @@ impl Ask {
     }
 }
 
-/// What a request is for.
+/// The method of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verb {
-    /// It looks, and changes nothing.
+    /// A read-only request.
     Get,
-    /// It may change something.
+    /// A request that may change something.
     Post,
 }
 
-/// Who asks, according to the kernel or to a token.
+/// The requester's identity, according to the kernel or a token.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Who {
-    /// The user's number. A token that may administer has that of the service, any other token that of no user.
+    /// The user ID. An administrative token has the service's ID, and any other token an ID that
+    /// belongs to no user.
     pub uid: u32,
     /// The user and the node, for the log: `anna@b`.
     pub name: String,
 }
 
 impl Who {
-    /// May this user change things: is it root, or the user that the service runs as?
+    /// Returns whether the user may make changes, as root or the service's own user.
     #[must_use]
     pub fn is_operator(&self) -> bool {
         is_operator(self.uid)
@@ -101,7 +102,7 @@ pub(super) fn is_operator(uid: u32) -> bool {
 }
 
 impl Ask {
-    /// Is it such a request?
+    /// Returns whether the method and path match the request type `R`.
     #[must_use]
     pub fn is<R: Request>(&self) -> bool {
         let verb = match R::METHOD {
@@ -111,10 +112,10 @@ impl Ask {
         self.verb == verb && names(R::PATH, &self.path).is_some()
     }
 
-    /// What is asked for by such a request.
+    /// Parses the request as type `R`.
     ///
     /// # Errors
-    /// A problem to answer with.
+    /// Returns the problem to reply with if the request is invalid.
     pub fn read<R: Request>(&self) -> Result<R, Problem> {
         let names = names(R::PATH, &self.path).unwrap_or_default();
         if self.verb == Verb::Get {
@@ -149,7 +150,7 @@ impl Ask {
             .map_err(|why| not_understood(&why))
     }
 
-    /// Has this done with what is asked for, or answers why it is not understood.
+    /// Parses the request and passes it to `handle`, or replies with the parse error.
     pub(in crate::service) fn with<R: Request>(self, take: impl FnOnce(Self, R)) {
         match self.read() {
             Ok(request) => take(self, request),
@@ -166,11 +167,11 @@ pub(super) fn not_understood(why: &impl std::fmt::Display) -> Problem {
     )
 }
 
-/// A text of a path or a query, read as what the request wants there.
+/// Deserializes a path segment or query value as the type that the request expects.
 struct Text<'a> {
     text: &'a str,
-    /// Below `/v1` flags and numbers are checked. On the released paths a flag that is present is true, and what is no number
-    /// counts as 0: programs rely on both.
+    /// Whether flags and numbers are validated, as under `/v1`. On the unversioned paths a flag is
+    /// true if present, and an invalid number counts as 0; existing programs rely on both.
     is_strict: bool,
 }
 

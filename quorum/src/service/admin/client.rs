@@ -1,4 +1,4 @@
-//! How `qctl` asks the service of its own node.
+//! The client with which `qctl` sends requests to the local service.
 
 use super::address::uri;
 use super::typed::Parts;
@@ -21,20 +21,20 @@ use std::time::Duration;
 use tokio::net::UnixStream;
 use tokio::runtime::Runtime;
 
-/// The service tells that its time is over; it gets a little longer than it was told.
+/// Extra time beyond a request's timeout, so that the service can report the timeout itself.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// A client of the service on this host. Its calls wait for their answers.
+/// A blocking client for the service on this host.
 #[derive(Clone, Debug)]
 pub struct AdminClient {
     socket: PathBuf,
 }
 
-/// The answer to a read, and how current it is.
+/// The result of a read, and how current it is.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Reading<T> {
-    /// The answer.
+    /// The value that was read.
     pub value: T,
     /// The position of the node's replica, or `None` from a service before version 0.1.3.
     pub position: Option<Position>,
@@ -42,29 +42,29 @@ pub struct Reading<T> {
     pub is_stale: bool,
 }
 
-/// Why there is no answer.
+/// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AdminError {
-    /// No service runs here.
+    /// The service is not running on this host.
     #[error("the cluster service does not run on this node (nobody answers at {})", .0.display())]
     NotRunning(PathBuf),
-    /// This user may not ask.
+    /// The user may not connect to the service.
     #[error("this user may not talk to the cluster service (at {})", .0.display())]
     NotPermitted(PathBuf),
-    /// The service has said why it did not do it, or a name cannot be one.
+    /// The service refused or failed the request, or a name is invalid.
     #[error("{0}")]
     Problem(Problem),
-    /// The connection ended; what was asked for may have been done.
+    /// The connection broke. The request may still have been carried out.
     #[error("the cluster service gave no answer: {0}")]
     Broken(String),
-    /// This host has no socket.
+    /// A local error, such as a failure to create a socket.
     #[error("cannot ask the cluster service: {0}")]
     Host(io::Error),
 }
 
 impl AdminClient {
-    /// A client for the service behind this socket.
+    /// Creates a client for the service at `socket`.
     #[must_use]
     pub fn new(socket: &Path) -> Self {
         Self {
@@ -72,7 +72,7 @@ impl AdminClient {
         }
     }
 
-    /// Asks for something.
+    /// Sends a request and waits for its reply.
     ///
     /// # Errors
     /// [`AdminError`].
@@ -149,7 +149,7 @@ impl AdminClient {
         self.exchange(request("GET", &uri, within, Vec::new())?, within)
     }
 
-    /// Asks for a change of the cluster, on these terms.
+    /// Requests a change to the cluster, with the given terms.
     ///
     /// # Errors
     /// [`AdminError`].
@@ -163,7 +163,7 @@ impl AdminClient {
         self.post(&parts.path, &parts.fields, within)
     }
 
-    /// Asks for a stream, and reads one answer after the other.
+    /// Sends a streaming request, and returns an iterator over the replies.
     ///
     /// # Errors
     /// [`AdminError`].
@@ -187,7 +187,7 @@ impl AdminClient {
         Ok(lines.map(move |line| line.and_then(read)))
     }
 
-    /// Looks at something.
+    /// Sends a GET request.
     ///
     /// # Errors
     /// [`AdminError`].
@@ -201,7 +201,7 @@ impl AdminClient {
         Ok(self.exchange(request, within)?.value)
     }
 
-    /// Changes something.
+    /// Sends a POST request.
     ///
     /// # Errors
     /// [`AdminError`].
@@ -216,8 +216,8 @@ impl AdminClient {
         Ok(self.exchange(request, within)?.value)
     }
 
-    /// Reads a stream of documents, for as long as it goes on. Whoever wants to go on after its end asks for what comes
-    /// behind the last position.
+    /// Reads a stream of documents until it ends. To resume, request the documents after the last
+    /// position received.
     ///
     /// # Errors
     /// [`AdminError`].
@@ -273,7 +273,7 @@ impl AdminClient {
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
             .await
             .map_err(broken)?;
-        // Its end is seen by whoever waits for the answer.
+        // Connection errors surface through the response.
         drop(tokio::spawn(connection));
         sender.send_request(request).await.map_err(broken)
     }
@@ -290,7 +290,7 @@ impl AdminClient {
     }
 }
 
-/// The documents of a stream, one after the other.
+/// An iterator over the documents of a stream.
 #[derive(Debug)]
 pub struct Lines {
     runtime: Runtime,
@@ -301,7 +301,7 @@ pub struct Lines {
 impl Iterator for Lines {
     type Item = Result<serde_json::Value, AdminError>;
 
-    /// Waits for the next document. None when the service has ended the stream in good order.
+    /// Waits for the next document. Returns `None` when the service has closed the stream cleanly.
     fn next(&mut self) -> Option<Self::Item> {
         loop {
             if let Some(end) = self.read.iter().position(|byte| *byte == b'\n') {

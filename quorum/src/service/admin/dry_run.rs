@@ -1,4 +1,4 @@
-//! Asks for the plan of a change.
+//! Requests the plan of a change.
 
 use super::typed::Parts;
 use super::{AdminClient, AdminError};
@@ -7,7 +7,7 @@ use crate::service::requests::{ChangePlan, DRY_RUN, Request, Terms};
 use std::time::Duration;
 
 impl AdminClient {
-    /// What this change would do. It changes nothing.
+    /// Returns what the change would do, without making it.
     ///
     /// # Errors
     /// [`AdminError`], with the refusal that the change would get.

@@ -1,4 +1,4 @@
-//! Hands requests to the node and waits for its answers, whichever way they have come.
+//! Forwards requests from either transport to the node, and waits for its replies.
 
 use super::ask::{Ask, Verb, Way, Who};
 use super::reply::{Answer, Answered, LINES_MAX, LineWriter, Make, Reply};
@@ -19,22 +19,24 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Sleep;
 
-/// Streams of events at once; each has a thread.
+/// Maximum number of concurrent event streams, each of which has a thread.
 const STREAMS_MAX: usize = runtime::BLOCKING_MAX - 8;
 
-/// The body of a request arrives within this time.
+/// Timeout for receiving a request's body.
 const BODY_TIME: Duration = Duration::from_secs(10);
 
-/// Requests of those who may only look come to the node so far apart, whoever sends them and however many: it has more to do.
+/// Minimum interval between requests from all unprivileged callers together, so that they cannot
+/// overload the node.
 const LOOKS_APART: Duration = Duration::from_millis(2);
 
-/// A service that gives up a request says why within this time.
+/// Extra time after a request's timeout in which the service can explain why it gave up.
 const LAST_WORDS: Duration = Duration::from_millis(500);
 
-/// What a request asks for, according to its head.
+/// The parsed head of a request.
 pub(super) struct Target {
     pub(super) verb: Verb,
-    /// Decoded, and without the version. Rights are checked against the same text that the node reads.
+    /// The decoded path without the version prefix. Rights are checked against the same text that
+    /// the node reads.
     pub(super) path: String,
     pub(super) is_versioned: bool,
     query: BTreeMap<String, String>,
@@ -66,19 +68,19 @@ impl Target {
         })
     }
 
-    /// Is it such a request?
+    /// Returns whether the method and path match the request type `R`.
     pub(super) fn is<R: Request>(&self) -> bool {
         self.fits(R::METHOD, R::PATH, &self.path)
     }
 
-    /// The requests of the interface that it can be, or be a dry run of.
+    /// Returns the routes that the request matches, directly or as a dry run.
     pub(super) fn routes(&self) -> impl Iterator<Item = &'static Route> {
         ROUTES
             .iter()
             .filter(|route| self.fits(route.method, route.path, self.route_path()))
     }
 
-    /// The path without the mark of a dry run, which needs the same right as its change.
+    /// Returns the path without the dry-run prefix. A dry run needs the same right as its change.
     pub(super) fn route_path(&self) -> &str {
         let change = self.path.strip_prefix(requests::DRY_RUN);
         let change = change.filter(|change| self.verb == Verb::Post && change.starts_with('/'));
@@ -90,7 +92,7 @@ impl Target {
             && names(form, path).is_some()
     }
 
-    /// The refusal of a path that the interface does not have.
+    /// Returns the refusal for an unknown path.
     pub(super) fn not_found() -> Refusal {
         let what = "this service has no request with this method and path";
         let next = format!("GET {}/openapi.json lists the requests", openapi::PREFIX);
@@ -98,7 +100,7 @@ impl Target {
     }
 }
 
-/// Reads a body of at most this many bytes. One that announces more is refused unread.
+/// Reads a body of at most `bytes_max` bytes. A body that announces more is rejected unread.
 pub(super) async fn read_body(
     target: &Target,
     body: Incoming,
@@ -120,7 +122,7 @@ pub(super) async fn read_body(
     Ok(body.map_err(|_long| too_long())?.to_bytes())
 }
 
-/// What every request needs.
+/// The queues and limits that all requests share.
 pub(super) struct Intake {
     streams: Arc<Semaphore>,
     operators: Turns,
@@ -129,12 +131,12 @@ pub(super) struct Intake {
     answers: mpsc::UnboundedSender<Answered>,
 }
 
-/// The turns of those who have equal rights. Nobody else waits for them.
+/// Throttles one class of callers without delaying any other.
 struct Turns {
-    /// The next request goes to the node then.
+    /// When the next request may go to the node.
     next: tokio::sync::Mutex<tokio::time::Instant>,
     apart: Duration,
-    /// One long answer is made at a time.
+    /// Allows one expensive reply to be built at a time.
     looks: Arc<Semaphore>,
 }
 
@@ -147,7 +149,7 @@ impl Turns {
         }
     }
 
-    /// Waits for the turn of a request.
+    /// Waits until the next request may proceed.
     async fn wait(&self) {
         if self.apart.is_zero() {
             return;
@@ -157,7 +159,7 @@ impl Turns {
         *next = tokio::time::Instant::now() + self.apart;
     }
 
-    /// Makes a long answer.
+    /// Builds an expensive reply on a blocking thread.
     async fn look(&self, make: Make) -> Result<Vec<u8>, Problem> {
         // The semaphore is never closed.
         let turn = self.looks.clone().acquire_owned().await;
@@ -174,9 +176,11 @@ impl Turns {
 }
 
 impl Intake {
-    /// Starts its tasks on the current runtime. `on_ask` gets every request, and must not wait.
+    /// Starts the forwarding tasks on the current runtime. `on_request` gets every request, and
+    /// must not block.
     pub(super) fn open(on_ask: impl Fn(Ask) + Send + Sync + 'static) -> Arc<Self> {
-        // Neither is longer than there are connections: each has one request at a time.
+        // Both queues are bounded by the number of connections, each of which has one request at a
+        // time.
         let (asks, asked) = mpsc::unbounded_channel();
         let (answers, answered) = mpsc::unbounded_channel();
         tokio::spawn(hand_over(asked, on_ask));
@@ -190,7 +194,7 @@ impl Intake {
         })
     }
 
-    /// Asks the node, and waits for as long as the sender does.
+    /// Sends a request to the node, and waits until the client's timeout.
     pub(super) async fn ask(
         &self,
         clock: &Clock,
@@ -230,9 +234,10 @@ impl Intake {
             is_versioned: target.is_versioned,
         };
         let lacks_rights = !ask.may_change();
-        // Without the task that takes it there is no service either: that shows in the answer.
+        // If the receiver is gone, so is the service, and the dropped reply handle reports that.
         drop(self.asks.send(ask));
-        // The service itself tells at that moment what it still waits for, which is worth more than silence.
+        // At the timeout the service reports what it is still waiting for, which is more useful
+        // than no reply.
         let until = tokio::time::Instant::now() + target.within + LAST_WORDS;
         let answered = match clock.wait(until, answer).await {
             Some(Ok(answer)) => finish(self, turns, answer).await,
@@ -248,12 +253,13 @@ impl Intake {
     }
 }
 
-/// The timer of a connection's last request, kept for the next one: resetting a timer costs less than a new one.
+/// The timer of a connection's last request, kept for the next one: resetting a timer costs less
+/// than a new one.
 #[derive(Default)]
 pub(super) struct Clock(Mutex<Option<Pin<Box<Sleep>>>>);
 
 impl Clock {
-    /// The answer, if it comes until then.
+    /// Waits for the reply, and returns `None` if it does not arrive by `until`.
     async fn wait(
         &self,
         until: tokio::time::Instant,
@@ -274,24 +280,25 @@ impl Clock {
     }
 }
 
-/// Hands requests to the node: all that have come in one turn of this thread together, so that they wake the node once.
+/// Forwards requests to the node. Those that arrive in one turn of the runtime go together, so they
+/// wake the node once.
 async fn hand_over(mut asked: mpsc::UnboundedReceiver<Ask>, on_ask: impl Fn(Ask)) {
     while let Some(ask) = asked.recv().await {
         on_ask(ask);
     }
 }
 
-/// Hands answers to the tasks that wait for them.
+/// Delivers replies to the tasks that wait for them.
 async fn hand_back(mut answered: mpsc::UnboundedReceiver<Answered>) {
     while let Some(answers) = answered.recv().await {
         for (whom, answer) in answers {
-            // Who has gone asks again.
+            // A client that has disconnected can retry.
             drop(whom.send(answer));
         }
     }
 }
 
-/// A problem after which nobody knows what has happened.
+/// Returns a problem whose outcome is unknown.
 fn unknown(code: u8, message: &str) -> Problem {
     Problem {
         code,
@@ -301,7 +308,7 @@ fn unknown(code: u8, message: &str) -> Problem {
     }
 }
 
-/// How long the client waits.
+/// Returns the client's timeout.
 fn within(headers: &HeaderMap) -> Duration {
     let text = headers
         .get(WITHIN_HEADER)
@@ -330,7 +337,7 @@ async fn finish(intake: &Intake, turns: &Turns, answer: Answer) -> Result<Respon
                     Problem::new(2, message, "end one of them")
                 })?;
             let (lines, body) = mpsc::channel(LINES_MAX);
-            // Its thread ends when it finds nobody reading.
+            // The thread exits when it finds that the client has stopped reading.
             drop(tokio::task::spawn_blocking(move || {
                 write(LineWriter(lines));
                 drop(place);

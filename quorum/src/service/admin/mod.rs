@@ -1,15 +1,17 @@
-//! Administration: HTTP/1 and JSON on a Unix socket, for `qctl` and for any other program of this host.
+//! The administration interface: HTTP/1 and JSON on a Unix socket, for `qctl` and other local
+//! programs.
 //!
 //! ```text
-//!   AdminClient::ask(&StartGroup { … }) ──socket──► AdminServer ──Ask{ who, path, reply }──► the node's thread
-//!                                       ◄── 200, JSON ──────────── reply.answer(…)
-//!                                       ◄── 4xx, { "error": … } ── reply.fail(…)
-//!                                       ◄── a line for each event ─ reply.stream(…)
+//!   AdminClient::ask(…) ──socket──► AdminServer ──Ask{ who, path, reply }──► the node's thread
+//!                       ◄── 200, JSON ───────────── reply.answer(…)
+//!                       ◄── 4xx, { "error": … } ─── reply.fail(…)
+//!                       ◄── a line for each event ─ reply.stream(…)
 //! ```
 //!
 //! Invariants:
-//! * who asks is reported by the kernel, and by nothing in the request; over the network (`https`), by a token;
-//! * every request ends: with its answer, or when the time of its sender is over;
+//! * the requester's identity comes from the kernel and never from the request, or over the network
+//!   (`https`) from a token;
+//! * every request ends, with a reply or at the client's timeout;
 //! * requests, connections, streams and their lengths are bounded.
 
 mod address;
@@ -48,25 +50,25 @@ use std::fmt;
 #[cfg(feature = "cluster")]
 use std::time::Duration;
 
-/// The longest request: a database that is imported.
+/// Maximum size of a request. The largest is a database import.
 #[cfg(feature = "cluster")]
 const REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// The longest answer and the longest line: a database that is exported.
+/// Maximum size of a reply or a stream line. The largest is a database export.
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Who names no time waits for so long.
+/// The timeout for a client that specifies none.
 #[cfg(feature = "cluster")]
 const WITHIN: Duration = Duration::from_secs(30);
 
-/// Nobody waits for longer; the same request can be sent again.
+/// The longest timeout. A client can repeat the request to wait longer.
 #[cfg(feature = "cluster")]
 const WITHIN_MAX: Duration = Duration::from_secs(3600);
 
-/// The header in which the client names its time, in milliseconds.
+/// The header with the client's timeout, in milliseconds.
 pub(super) const WITHIN_HEADER: &str = "qctl-within-ms";
 
-/// The header of an answer to a read that has the position of the node's replica.
+/// The response header with the position of the replica that served a read.
 pub(super) const POSITION_HEADER: &str = "qctl-position";
 
 /// The header that is `true` if that replica may be out of date, and absent otherwise.
@@ -75,7 +77,7 @@ pub(super) const STALE_HEADER: &str = "qctl-stale";
 /// The query parameter that makes a read linearizable.
 pub(super) const LATEST: &str = "latest";
 
-/// Why something was not done, as `qctl` prints it and ends.
+/// Why a request failed, with the message and exit code of `qctl`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Problem {
     /// The exit code of `qctl`.
@@ -92,16 +94,16 @@ pub struct Problem {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
-    /// Nothing.
+    /// Nothing was changed.
     None,
-    /// Nobody knows.
+    /// It is unknown whether anything was changed.
     Unknown,
-    /// What was asked for, or a part of it.
+    /// The requested change, or a part of it, was made.
     Done,
 }
 
 impl Problem {
-    /// A problem that changed nothing.
+    /// Creates a problem for a request that changed nothing.
     #[must_use]
     pub fn new(code: u8, message: impl Into<String>, next: impl Into<String>) -> Self {
         Self {
@@ -119,7 +121,7 @@ impl fmt::Display for Problem {
     }
 }
 
-/// The document around a problem.
+/// The body of an error response.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(super) struct Failed {
     error: Problem,

@@ -1,4 +1,4 @@
-//! How the node answers a request, once.
+//! The one-shot handle through which the node replies to a request.
 
 use super::Problem;
 use hyper::body::Bytes;
@@ -8,37 +8,38 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{mpsc, oneshot};
 
-/// Lines that wait for a slow reader.
+/// Maximum number of lines buffered for a slow reader.
 pub(super) const LINES_MAX: usize = 64;
 
-/// What is left to do for an answer. It is done on the threads of administration.
+/// The remaining work for a reply, which runs on the administration threads.
 pub(super) enum Answer {
-    /// Makes the one document.
+    /// Serializes one document.
     Document(Make),
-    /// The same, and that takes long enough to hold up others.
+    /// Builds one document, slowly enough to delay other requests.
     Look(Make),
-    /// Writes line after line, for as long as it wants.
+    /// Writes any number of lines.
     Stream(Box<dyn FnOnce(LineWriter) + Send>),
-    /// There is none.
+    /// The request failed.
     Problem(Problem),
 }
 
-/// Makes a document.
+/// A function that builds and serializes a document.
 pub(super) type Make = Box<dyn FnOnce() -> serde_json::Result<Vec<u8>> + Send>;
 
-/// Answers on their way to the tasks of their requests.
+/// A batch of replies, each with the channel to its request's task.
 pub(super) type Answered = Vec<(oneshot::Sender<Answer>, Answer)>;
 
-/// The way back to whoever asked. Without an answer the sender is told that the outcome is unknown.
+/// The handle for replying to a request. If it is dropped, the client gets an error with an unknown
+/// outcome.
 pub struct Reply {
     pub(super) whom: oneshot::Sender<Answer>,
-    /// One queue for all answers: those that go together wake the thread of administration once.
+    /// The queue for all replies, so that a batch wakes the administration thread once.
     pub(super) post: mpsc::UnboundedSender<Answered>,
     /// Shared with the task that writes the headers of the response.
     pub(super) freshness: Arc<OnceLock<Freshness>>,
 }
 
-/// How current the state is from which a read is answered.
+/// How current the state is that served a read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Freshness {
     pub(super) position: Position,
@@ -52,47 +53,48 @@ impl fmt::Debug for Reply {
 }
 
 impl Reply {
-    /// Records the state that a read is answered from. The first call counts.
+    /// Records the state that serves a read. Only the first call has an effect.
     pub(in crate::service) fn mark(&self, position: Position, is_stale: bool) {
         self.freshness
             .get_or_init(|| Freshness { position, is_stale });
     }
 
-    /// Answers with one document. It is written on another thread than this one.
+    /// Replies with one document, which is serialized on another thread.
     pub fn answer(self, document: impl Serialize + Send + 'static) {
         self.send(document_of(document));
     }
 
-    /// The same, when the others in this envelope go.
+    /// Like `answer`, but the reply is sent together with the others in the envelope.
     pub fn answer_with(self, others: &mut Envelope, document: impl Serialize + Send + 'static) {
         others.answers.push((self.whom, document_of(document)));
         others.post.get_or_insert(self.post);
     }
 
-    /// Answers with what this finds out, on a thread where that holds up nobody. Of those who only look one has a turn at a time.
+    /// Replies with the result of `find`, which runs on a thread where it blocks no other work.
+    /// Read-only callers run one such function at a time.
     pub fn look<T: Serialize>(self, find: impl FnOnce() -> T + Send + 'static) {
         self.send(Answer::Look(Box::new(move || serde_json::to_vec(&find()))));
     }
 
-    /// Answers that it was not done, and why.
+    /// Replies with an error.
     pub fn fail(self, problem: Problem) {
         self.send(Answer::Problem(problem));
     }
 
-    /// Answers with a stream of documents, a line each. `write` runs on a thread of its own, may wait as it likes, and ends
-    /// when the writer says that nobody reads any more.
+    /// Replies with a stream of documents, one per line. `write` runs on its own thread and may
+    /// block. It must return when the writer reports that the client is gone.
     pub fn stream(self, write: impl FnOnce(LineWriter) + Send + 'static) {
         self.send(Answer::Stream(Box::new(write)));
     }
 
-    /// Does anybody still wait for it?
+    /// Returns whether the client is still waiting.
     #[must_use]
     pub fn is_wanted(&self) -> bool {
         !self.whom.is_closed()
     }
 
     fn send(self, answer: Answer) {
-        // Who has gone asks again.
+        // A client that has disconnected can retry.
         drop(self.post.send(vec![(self.whom, answer)]));
     }
 }
@@ -101,7 +103,7 @@ fn document_of(document: impl Serialize + Send + 'static) -> Answer {
     Answer::Document(Box::new(move || serde_json::to_vec(&document)))
 }
 
-/// Answers of one service that go out together, when this is dropped.
+/// A batch of one service's replies, which are sent together when it is dropped.
 #[derive(Default)]
 pub struct Envelope {
     answers: Answered,
@@ -117,7 +119,7 @@ impl fmt::Debug for Envelope {
 impl Drop for Envelope {
     fn drop(&mut self) {
         if let Some(post) = &self.post {
-            // Who has gone asks again.
+            // A client that has disconnected can retry.
             drop(post.send(std::mem::take(&mut self.answers)));
         }
     }
@@ -127,7 +129,7 @@ impl Drop for Envelope {
 #[derive(Debug)]
 pub struct LineWriter(pub(super) mpsc::Sender<Bytes>);
 
-/// Nobody reads any more.
+/// The client has stopped reading the stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("nobody reads any more")]
 pub struct Gone;
@@ -138,7 +140,7 @@ impl LineWriter {
     /// # Errors
     /// [`Gone`].
     pub fn write(&mut self, document: &impl Serialize) -> Result<(), Gone> {
-        // A document that cannot be written is left out, and not the ones behind it.
+        // Skip a document that cannot be serialized, and keep the stream going.
         let Ok(mut line) = serde_json::to_vec(document) else {
             return Ok(());
         };
@@ -146,7 +148,7 @@ impl LineWriter {
         self.0.blocking_send(line.into()).map_err(|_closed| Gone)
     }
 
-    /// Does anybody still read? For a writer that has nothing to write at the moment.
+    /// Returns whether the client is still reading. Useful while there is nothing to write.
     #[must_use]
     pub fn is_wanted(&self) -> bool {
         !self.0.is_closed()

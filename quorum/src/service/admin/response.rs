@@ -1,4 +1,4 @@
-//! What goes back over HTTP: a document, a stream of lines, or a refusal with its status.
+//! HTTP responses: a document, a stream of lines, or a refusal with its status.
 
 use super::reply::Freshness;
 use super::{Failed, POSITION_HEADER, Problem, STALE_HEADER};
@@ -23,7 +23,8 @@ impl Refusal {
         Self { status, problem }
     }
 
-    /// With a more exact status below `/v1`. The released paths keep theirs.
+    /// Uses the more precise `status` under `/v1`. The unversioned paths keep their released
+    /// status.
     pub(super) fn versioned(self, is_versioned: bool, status: StatusCode) -> Self {
         if is_versioned {
             Self { status, ..self }
@@ -55,7 +56,7 @@ impl From<Problem> for Refusal {
     }
 }
 
-/// A short document of texts and numbers, which can always be written.
+/// Responds with a short document of strings and numbers, whose serialization cannot fail.
 pub(super) fn document(document: &impl Serialize) -> Response<Sent> {
     let bytes = serde_json::to_vec(document).unwrap_or_default();
     response(StatusCode::OK, JSON, Sent::Whole(bytes.into()))
@@ -72,7 +73,7 @@ pub(super) fn response(status: StatusCode, kind: &'static str, body: Sent) -> Re
     response
 }
 
-/// Adds the headers that say how current the answer to a read is.
+/// Adds the headers that say how current a read is.
 pub(super) fn with_freshness(
     mut response: Response<Sent>,
     freshness: Option<&Freshness>,
@@ -91,11 +92,11 @@ pub(super) fn with_freshness(
     response
 }
 
-/// What goes back.
+/// The body of a response.
 pub(super) enum Sent {
-    /// One document; nothing is left of it when it has gone.
+    /// One document, which is emptied once sent.
     Whole(Bytes),
-    /// Lines as they come.
+    /// A stream of lines.
     Lines(mpsc::Receiver<Bytes>),
 }
 

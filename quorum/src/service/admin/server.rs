@@ -1,4 +1,4 @@
-//! The socket, and one task for each request.
+//! The administration server on the Unix socket, with one task per connection.
 
 use super::ask::{Ask, Way, Who, is_operator};
 use super::intake::{Clock, Intake, Target, read_body};
@@ -24,46 +24,49 @@ use std::time::Duration;
 use tokio::net::{UnixListener, UnixStream, unix};
 use tokio::sync::{OnceCell, Semaphore, oneshot};
 
-/// Connections beyond these wait in the socket's own queue. Each has one request at a time.
+/// Maximum number of connections; further ones wait in the socket's backlog. Each has one request
+/// at a time.
 const CONNECTIONS_MAX: usize = 128;
 
-/// So many places are for operators alone: whoever else forgets to end its connections keeps them out of nothing.
+/// Connections reserved for operators, so that other users cannot lock them out by leaking
+/// connections.
 const CONNECTIONS_OF_OPERATORS: usize = 32;
 
-/// A connection that could not be taken is tried again then.
+/// Delay before retrying a failed `accept`.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 
 /// At shutdown, the runtime gets this many turns of a millisecond to send the last replies, because
 /// a request may be what stops the service. A stalled thread would use up one longer sleep at once.
 const FINAL_TURNS: u32 = 20;
 
-/// The name of a user may come from a directory on the network. Without it the number does.
+/// Timeout for looking up a user name, which may need a network directory. The fallback is the user
+/// ID.
 const NAME_TIME: Duration = Duration::from_millis(300);
 
-/// Where and for whom it listens.
+/// The settings of the administration socket.
 #[derive(Clone, Debug)]
 pub struct AdminSettings {
     /// The socket: `/run/qctl/admin.sock`.
     pub socket: PathBuf,
-    /// Who may connect, as the mode of a file. What they may ask for is the node's to judge.
+    /// The socket's file mode, which controls who may connect. The node authorizes each request.
     pub mode: u32,
     /// The name of this node, as in `anna@b`.
     pub node: String,
 }
 
-/// Why there is no administration.
+/// Why the administration server could not start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AdminStartError {
-    /// Another service answers there.
+    /// Another service is listening on the socket.
     #[error("a service answers at {} already", .0.display())]
     Taken(PathBuf),
-    /// The socket cannot be made.
+    /// The socket cannot be created.
     #[error("cannot listen at {}: {source}", .path.display())]
     Socket {
-        /// Where.
+        /// The socket's path.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
 }
@@ -77,8 +80,8 @@ pub struct AdminServer {
 }
 
 impl AdminServer {
-    /// Listens. `on_ask` gets every request, on the thread of administration: it reads it, hands it on, and waits for
-    /// nothing.
+    /// Starts listening. `on_request` gets every request on the administration thread, and must
+    /// only parse and forward it, without blocking.
     ///
     /// # Errors
     /// [`AdminStartError`].
@@ -97,7 +100,7 @@ impl AdminServer {
         let listener = bind(&path, settings.mode).map_err(failed)?;
         let (stop, stopped) = oneshot::channel::<()>();
         let thread = runtime::thread("qctl-admin", move || async move {
-            // A listener that is bound and non-blocking is refused by no runtime.
+            // Cannot fail: the listener is bound and non-blocking.
             let Ok(listener) = UnixListener::from_std(listener) else {
                 return;
             };
@@ -123,15 +126,15 @@ impl Drop for AdminServer {
     fn drop(&mut self) {
         self.stop = None;
         if let Some(thread) = self.thread.take() {
-            // Its panic was printed, and has nobody else to tell.
+            // Any panic of the thread has already been printed.
             drop(thread.join());
         }
-        // What is left over is replaced by the next start.
+        // If this fails, the next start replaces the socket.
         drop(std::fs::remove_file(&self.socket));
     }
 }
 
-/// The socket gets its mode before it gets its name, so that nobody connects in between.
+/// Binds under a temporary name, so that no client connects before the mode is set.
 fn bind(path: &Path, mode: u32) -> io::Result<std::os::unix::net::UnixListener> {
     if let Some(folder) = path.parent() {
         std::fs::create_dir_all(folder)?;
@@ -149,7 +152,7 @@ fn bind(path: &Path, mode: u32) -> io::Result<std::os::unix::net::UnixListener> 
     Ok(listener)
 }
 
-/// Lets in as many as there is room for, for ever.
+/// Accepts connections forever, within the limits.
 async fn receive(listener: &UnixListener, intake: &Arc<Intake>, node: Arc<str>) {
     let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     // The semaphore is never closed.
@@ -167,17 +170,17 @@ async fn receive(listener: &UnixListener, intake: &Arc<Intake>, node: Arc<str>) 
                     drop(place);
                 });
             }
-            // This host has no descriptors left, say. Whoever has them gives some back.
+            // For example, the host is temporarily out of descriptors.
             Err(_) => tokio::time::sleep(ACCEPT_AGAIN).await,
         }
     }
 }
 
-/// One connection, and who is at its other end.
+/// A connection and its peer's identity.
 struct Connection<'a> {
     node: &'a str,
     uid: Option<u32>,
-    /// With the node's; looked up for the first request.
+    /// The peer as `user@node`, looked up at the first request.
     name: OnceCell<String>,
     clock: Clock,
 }
@@ -195,7 +198,7 @@ async fn attend(intake: &Intake, node: &str, stream: UnixStream, uid: Option<u32
         Ok::<_, Infallible>(answered.unwrap_or_else(Refusal::into_response))
     });
     let connection = http1::Builder::new().serve_connection(TokioIo::new(stream), serve);
-    // Who hangs up in the middle has nobody to be told.
+    // A client that disconnected cannot receive the error.
     drop(connection.await);
 }
 
@@ -230,7 +233,7 @@ async fn answer(
         .await
 }
 
-/// The user with this number, and the node: `anna@b`.
+/// Formats a user ID and the node as `anna@b`.
 async fn user(uid: u32, node: &str) -> String {
     let look = tokio::task::spawn_blocking(move || User::from_uid(Uid::from_raw(uid)));
     match tokio::time::timeout(NAME_TIME, look).await {

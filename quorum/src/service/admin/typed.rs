@@ -1,4 +1,5 @@
-//! A request on its way: the fields that its path names go there, the others into the query or the body.
+//! Encodes a typed request: the fields that its path template names go into the path, and the
+//! others into the query or body.
 
 use super::{AdminError, Problem};
 use crate::service::requests::{Request, Terms, field};
@@ -8,10 +9,10 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use std::io;
 
-/// A name as a part of a path. What no name can have is refused here, before it could mean another path.
+/// Validates a name for use in a path, so that it cannot change the path's meaning.
 ///
 /// # Errors
-/// Why it is none, and one that is possible.
+/// Returns why the name is invalid, with a valid suggestion.
 pub fn check_name(name: &str) -> Result<(), Problem> {
     Key::check_name(name).map_err(|why| {
         let what = format!("{name:?} is no name: {why}");
@@ -20,7 +21,7 @@ pub fn check_name(name: &str) -> Result<(), Problem> {
     })
 }
 
-/// A name that is like this one, and can be one.
+/// Returns a valid name that resembles `name`.
 #[must_use]
 pub fn possible_name(name: &str) -> String {
     let is_possible = |letter: &char| letter.is_ascii_alphanumeric() || "-_.".contains(*letter);
@@ -32,10 +33,10 @@ pub fn possible_name(name: &str) -> String {
     if name.is_empty() { "web" } else { name }.to_owned()
 }
 
-/// What goes over the socket.
+/// An encoded request.
 pub(super) struct Parts {
     pub(super) path: String,
-    /// All that the path does not have.
+    /// The fields that are not part of the path.
     pub(super) fields: Map<String, Value>,
 }
 
@@ -62,7 +63,7 @@ impl Parts {
         Ok(self)
     }
 
-    /// The fields as a query has them: what is not set is left out.
+    /// Returns the fields as query parameters, omitting unset ones.
     pub(super) fn query(&self) -> Vec<(&str, String)> {
         let text = |value: &Value| match value {
             Value::String(text) => Some(text.clone()),

@@ -1,13 +1,13 @@
-//! A new node joins: one request with an invitation's secret, and one answer.
+//! The join protocol: a new node sends one request with an invitation's secret, and gets one reply.
 //!
 //! ```text
-//!   new node                            member that has made the invitation
-//!      │ certificate of the token's fingerprint? ◄──┤
-//!      │ secret, request ──────────────────────────►│ open? then Guest{ fingerprint, request }
-//!      │◄──────────────────────────── 0, answer │ 1, why not
+//!   new node                            member that made the invitation
+//!      │ certificate matches the token? ◄───────────┤
+//!      │ secret, request ──────────────────────────►│ valid? then Guest{ fingerprint, request }
+//!      │◄──────────────────── 0, reply or 1, reason │
 //! ```
 //!
-//! The secret is shown to nobody but the node that the token names.
+//! The secret is sent only to the node that the token names.
 
 use super::host::{self, Ending};
 use super::{Fingerprint, tls};
@@ -20,32 +20,34 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
 
-/// How many are served at once: as many as a cluster has nodes, since a playbook lets all of them join together.
+/// Maximum number of concurrent joiners. It equals the largest cluster size, since a playbook may
+/// join all nodes at once.
 pub(super) const GUESTS_MAX: usize = 64;
 
-/// What any other one is told. It comes again.
+/// The close reason for a joiner beyond the limit, which then retries.
 const CROWDED: &[u8] = b"too many new nodes at once";
 
-/// What a guest hears whose request did not arrive in time. It comes again as well.
+/// The close reason for a joiner whose request did not arrive in time, which also retries.
 const UNREAD: &[u8] = b"no request of this protocol";
 
-/// It does so after this time.
+/// Delay before a joiner retries.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// The longest request and the longest answer.
+/// Maximum size of a request and of a reply.
 const BYTES_MAX: usize = 64 * 1024;
 
-/// A guest whose request or thanks take longer is let go.
+/// How long a joiner may take to send its request, or to close after the reply.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// An admission is a change of the database, and waits for the disk like any other.
+/// Timeout of an admission, which is a database change and waits for the disk like any other.
 const ADMISSION_TIME: Duration = Duration::from_secs(60);
 
-/// Answers begin with one of these.
+/// The first byte of a reply.
 const WELCOME: u8 = 0;
 const REFUSED: u8 = 1;
 
-/// A new node that has shown a good invitation. Without an answer it is told that there was none.
+/// A joining node that has presented a valid invitation. If this is dropped, the joiner gets an
+/// error saying that no decision was made.
 #[derive(Debug)]
 pub struct Guest {
     fingerprint: Fingerprint,
@@ -55,33 +57,33 @@ pub struct Guest {
 }
 
 impl Guest {
-    /// What the node will be known by.
+    /// Returns the fingerprint that will identify the node.
     #[must_use]
     pub const fn fingerprint(&self) -> Fingerprint {
         self.fingerprint
     }
 
-    /// Where it called from.
+    /// Returns the address from which the joiner connected.
     #[must_use]
     pub const fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// What it asks for.
+    /// Returns the joiner's request.
     #[must_use]
     pub fn request(&self) -> &[u8] {
         &self.request
     }
 
-    /// Lets it in, with what it has to know (at most 64 KiB).
+    /// Admits the joiner, and sends it the reply (at most 64 KiB).
     pub fn welcome(self, answer: Vec<u8>) {
-        // Who has gone asks again.
+        // A joiner that has disconnected can retry.
         drop(self.answer.send(Ok(answer)));
     }
 
-    /// Sends it away, and tells it why.
+    /// Rejects the joiner with a reason.
     pub fn refuse(self, why: &str) {
-        // Who has gone asks again.
+        // A joiner that has disconnected can retry.
         drop(self.answer.send(Err(why.to_owned())));
     }
 }
@@ -90,30 +92,30 @@ impl Guest {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum JoinError {
-    /// Nobody answers where the invitation says.
+    /// None of the invitation's addresses responds.
     #[error("nobody answers at {0}: is the service running there, and does UDP get through?")]
     Silence(String),
-    /// Somebody else is there.
+    /// A different node responded at this address.
     #[error("who answers at {0} is not the node that made the invitation; nothing was sent to it")]
     WrongNode(SocketAddr),
-    /// The cluster lets nobody in.
+    /// The cluster refused to admit the node.
     #[error("{0}")]
     Refused(String),
-    /// Too many others join at this moment. Nothing was asked.
+    /// Too many nodes are joining at once. The request was not processed.
     #[error("too many machines join at once")]
     Crowded,
-    /// The request was sent, and nobody knows what came of it.
+    /// The request was sent, but its outcome is unknown.
     #[error("no answer came ({0}); run the same command again")]
     Unknown(String),
     /// The request is too long.
     #[error("a request has at most {BYTES_MAX} bytes")]
     TooLong,
-    /// This host has no socket, or the key does not serve TLS.
+    /// A socket cannot be created, or the key is unusable for TLS.
     #[error("cannot call: {0}")]
     Host(String),
 }
 
-/// Serves one guest.
+/// Serves one joiner.
 pub(super) async fn receive(
     connection: quinn::Connection,
     who: Fingerprint,
@@ -157,7 +159,7 @@ pub(super) async fn receive(
     };
     let mut bytes = vec![if answer.is_ok() { WELCOME } else { REFUSED }];
     bytes.extend(answer.unwrap_or_else(String::into_bytes));
-    // The guest closes when it has read the answer.
+    // The joiner closes the connection when it has read the reply.
     let told = async {
         answers.write_all(&bytes).await.ok()?;
         answers.finish().ok()?;
@@ -167,13 +169,14 @@ pub(super) async fn receive(
     drop(tokio::time::timeout(PATIENCE, told).await);
 }
 
-/// The secret, and what comes behind it.
+/// Splits a message into the secret and the request.
 fn request(bytes: &[u8]) -> Option<(Secret, &[u8])> {
     let (secret, request) = bytes.split_first_chunk()?;
     Some((Secret(*secret), request))
 }
 
-/// Asks the cluster of this invitation to let this node in, and brings its answer. It waits, at most for this time.
+/// Asks the inviting cluster to admit this node, and returns its reply. Blocks for at most
+/// `within`.
 ///
 /// # Errors
 /// [`JoinError`].
@@ -220,7 +223,7 @@ pub fn join(
             }
             tokio::time::sleep_until(again).await;
             match attempt().await {
-                // It was there a moment ago.
+                // The member responded a moment ago, so keep the previous result.
                 (_, Err(JoinError::Silence(_))) => {}
                 other => (is_busy, answer) = other,
             }
@@ -229,7 +232,7 @@ pub fn join(
     })
 }
 
-/// A connection with the node of the invitation, by the first of its addresses that works.
+/// Connects to the inviting node, at the first of its addresses that works.
 async fn reach(
     token: &Token,
     caller: quinn::ClientConfig,
@@ -248,7 +251,7 @@ async fn reach(
         let Ok(first) = call() else {
             continue;
         };
-        // A busy member may drop a handshake without a word, and time is left for another one.
+        // A busy member may drop a handshake silently, so retry while there is time.
         let calls = async {
             let mut called = first.await;
             while matches!(called, Err(quinn::ConnectionError::TimedOut)) {
@@ -274,8 +277,9 @@ async fn reach(
     Err(failed.unwrap_or(JoinError::Silence(tried)))
 }
 
-/// Has the member ended the connection before it read the request? A busy one also drops handshakes that take too long: then
-/// it gives no reason, or does not know the connection any more. To repeat a request does no harm.
+/// Returns whether the member closed the connection before it read the request. A busy member also
+/// drops slow handshakes, and then gives no reason or resets the connection. Repeating a request is
+/// harmless.
 fn is_too_busy(why: &quinn::ConnectionError) -> bool {
     if let quinn::ConnectionError::ApplicationClosed(close) = why {
         return [CROWDED, UNREAD, b""].contains(&&*close.reason);
@@ -297,7 +301,7 @@ async fn ask(
     request: &[u8],
 ) -> Result<Vec<u8>, JoinError> {
     let unknown = |connection: &quinn::Connection| match connection.close_reason() {
-        // The member judges the certificate after this side has finished its handshake.
+        // The member validates the certificate after this side has finished its handshake.
         Some(why) if host::is_refusal(&why) => not_let_in(),
         Some(why) if is_too_busy(&why) => JoinError::Crowded,
         Some(why) => JoinError::Unknown(why.to_string()),

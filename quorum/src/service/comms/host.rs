@@ -1,4 +1,4 @@
-//! One thread, its runtime, and its sockets.
+//! Socket and connection helpers that both QUIC endpoints share.
 
 use super::CommsError;
 use std::io;
@@ -6,16 +6,16 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How many handshakes of callers go on at once. The rest is not answered, and calls again.
+/// Maximum number of concurrent incoming handshakes. Further peers are ignored, and retry.
 pub(super) const HANDSHAKES_MAX: usize = 64;
 
-/// Who has not finished its handshake by then is let go.
+/// Timeout of an incoming handshake.
 pub(super) const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
 
-/// After a connection was refused nobody calls again before this time: a list has to change first.
+/// Delay before redialling after a refusal, which lasts until a roster changes.
 pub(super) const REFUSED_PAUSE: Duration = Duration::from_secs(2);
 
-/// At the end the others are told for so long.
+/// How long a shutdown waits for the peers to be notified.
 const FAREWELL: Duration = Duration::from_millis(100);
 
 /// Binds each address.
@@ -35,14 +35,14 @@ pub(super) fn bind(addresses: &[SocketAddr]) -> Result<Vec<UdpSocket>, CommsErro
     addresses.iter().map(bind_one).collect()
 }
 
-/// Where the sockets are, with the ports that the OS chose.
+/// Returns the sockets' local addresses, with the ports that the OS chose.
 pub(super) fn addresses(sockets: &[UdpSocket]) -> Result<Vec<SocketAddr>, CommsError> {
     let addresses: io::Result<Vec<SocketAddr>> =
         sockets.iter().map(UdpSocket::local_addr).collect();
     addresses.map_err(CommsError::Thread)
 }
 
-/// An endpoint on a socket; only within a runtime.
+/// Creates an endpoint on a socket. Must be called within a runtime.
 pub(super) fn endpoint(
     socket: UdpSocket,
     server: quinn::ServerConfig,
@@ -55,27 +55,27 @@ pub(super) fn endpoint(
     )
 }
 
-/// Tells the others that this node has gone.
+/// Closes the endpoints, and notifies the peers.
 pub(super) async fn close(endpoints: &[quinn::Endpoint]) {
     for endpoint in endpoints {
         endpoint.close(Ending::Gone.code(), b"the service ends");
     }
     for endpoint in endpoints {
-        // Who does not hear it finds out by itself.
+        // A peer that misses the notification times out.
         drop(tokio::time::timeout(FAREWELL, endpoint.wait_idle()).await);
     }
 }
 
-/// Why a connection is closed, as the other end is told.
+/// The reason that is sent to the peer when a connection is closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Ending {
-    /// The service ends.
+    /// The service is shutting down.
     Gone,
-    /// A newer connection has taken its place.
+    /// A newer connection has replaced this one.
     Replaced,
-    /// The caller is no member.
+    /// The peer is not a member.
     Stranger,
-    /// It sent what nobody sends.
+    /// The peer violated the protocol.
     Nonsense,
 }
 
@@ -90,13 +90,14 @@ impl Ending {
     }
 }
 
-/// Was the connection refused, rather than lost? Then the same call will be refused again.
+/// Returns whether the connection was refused rather than lost, so that a retry would be refused
+/// too.
 pub(super) fn is_refusal(why: &quinn::ConnectionError) -> bool {
     match why {
         quinn::ConnectionError::ApplicationClosed(close) => {
             close.error_code == Ending::Stranger.code()
         }
-        // A certificate was refused, here or there; both are alerts of TLS.
+        // A certificate that either side rejects shows as a TLS alert.
         quinn::ConnectionError::TransportError(error) => is_alert(error.code),
         quinn::ConnectionError::ConnectionClosed(close) => is_alert(close.error_code),
         quinn::ConnectionError::VersionMismatch => true,
@@ -107,12 +108,13 @@ pub(super) fn is_refusal(why: &quinn::ConnectionError) -> bool {
     }
 }
 
-/// RFC 9001, 4.8: an alert of TLS is the code 0x0100 plus its number.
+/// RFC 9001, 4.8: the code of a TLS alert is 0x0100 plus its number.
 fn is_alert(code: quinn::TransportErrorCode) -> bool {
     (0x0100..0x0200).contains(&u64::from(code))
 }
 
-/// Which of our addresses has the most in common with this one: the one in its network, where there is one.
+/// Returns the index of the local address with the longest prefix in common with `peer`, which is
+/// the one in its network if there is one.
 pub(super) fn nearest(own: &[SocketAddr], peer: SocketAddr) -> Option<usize> {
     let common = |own: &SocketAddr| match (own.ip(), peer.ip().to_canonical()) {
         (IpAddr::V4(own), IpAddr::V4(peer)) => {
@@ -121,7 +123,7 @@ pub(super) fn nearest(own: &[SocketAddr], peer: SocketAddr) -> Option<usize> {
         (IpAddr::V6(own), IpAddr::V6(peer)) => {
             Some((own.to_bits() ^ peer.to_bits()).leading_zeros())
         }
-        // A socket on every address of both families reaches this one, too.
+        // A dual-stack wildcard socket also reaches IPv4 peers.
         (IpAddr::V6(own), IpAddr::V4(_)) if own.is_unspecified() => Some(0),
         (IpAddr::V4(_) | IpAddr::V6(_), _) => None,
     };

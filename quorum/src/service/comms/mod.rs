@@ -1,17 +1,17 @@
-//! How the nodes of a cluster talk: QUIC, on two ports and two threads.
+//! Communication between nodes: QUIC, on two ports and two threads.
 //!
-//! | part | carries | port | thread |
+//! | part | carries | port | priority |
 //! |---|---|---|---|
-//! | [`Beats`] | datagrams, over all networks: heartbeats and grants | 3343 | urgent |
-//! | [`Records`] | messages that arrive whole and in order; new nodes that want to join | 3344 | ordinary |
+//! | [`Beats`] | datagrams over all networks: heartbeats and grants | 3343 | high |
+//! | [`Records`] | reliable, ordered messages, and join requests | 3344 | normal |
 //!
-//! So a snapshot of the database holds back no heartbeat. Both know the other nodes by their fingerprints alone, and
-//! both are told who they are by `set_peers`, as often as the list changes.
+//! A database snapshot therefore never delays a heartbeat. Both parts identify peers only by
+//! fingerprint, and get the list through `set_peers` whenever it changes.
 //!
 //! Invariants:
-//! * nothing that a node has sent is handed over once `set_peers` has come back without it;
-//! * what answers at a peer's address is that peer, or nothing is sent to it;
-//! * no session is resumed, since a resumed one asks for no certificate;
+//! * no message from a node is delivered after a `set_peers` that removes it has returned;
+//! * nothing is sent to a peer's address unless the machine there authenticates as that peer;
+//! * TLS sessions are never resumed, since resumption skips the certificate check;
 //! * every message, queue and number of connections is bounded.
 
 mod beats;
@@ -33,10 +33,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 
-/// The port of heartbeats and grants; the next one is that of records.
+/// The port for heartbeats and grants. Records use the next port.
 pub const PORT: u16 = 3343;
 
-/// The same nodes, where their records are taken: at the port after that of their heartbeats.
+/// Returns the same peers with their record ports, which follow their heartbeat ports.
 #[must_use]
 pub fn records_of(peers: &Peers) -> Peers {
     let next =
@@ -54,39 +54,40 @@ pub fn records_of(peers: &Peers) -> Peers {
 /// Another node of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Peer {
-    /// What it is known by.
+    /// The fingerprint that identifies the node.
     pub fingerprint: Fingerprint,
-    /// Where it is found: one address for each network.
+    /// The node's addresses, one for each network.
     pub addresses: Vec<SocketAddr>,
 }
 
 /// The other nodes, by their numbers.
 pub type Peers = BTreeMap<NodeNumber, Peer>;
 
-/// Why a list of peers was not taken. The one before it is in force.
+/// A list of peers was rejected because two nodes have the same key. The previous list stays in
+/// force.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("nodes {} and {} have the same key; one of them has to get a new one and join again", .0.0, .1.0)]
 pub struct SameKey(pub NodeNumber, pub NodeNumber);
 
-/// Why no endpoint was started.
+/// Why an endpoint could not start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CommsError {
-    /// An address cannot be had.
+    /// An address cannot be bound.
     #[error("cannot listen on {address}: {source}")]
     Address {
         /// The address.
         address: SocketAddr,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
-    /// There has to be one at least.
+    /// No listening address was given.
     #[error("there is no address to listen on")]
     NoAddress,
-    /// The key of this node does not serve TLS.
+    /// This node's key is unusable for TLS.
     #[error("the node's key cannot be used: {0}")]
     Key(String),
-    /// The OS has no thread to give.
+    /// A thread cannot be started.
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
 }

@@ -1,4 +1,4 @@
-//! Who may talk: the fingerprints of the other nodes.
+//! The fingerprints of the nodes that may connect.
 
 use super::{Fingerprint, Peers, SameKey};
 use quorum_core::ids::NodeNumber;
@@ -6,18 +6,18 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{PoisonError, RwLock};
 
-/// The present list, as every handshake and every message asks for it.
+/// The current peer list, which is consulted for every handshake and message.
 #[derive(Debug, Default)]
 pub(super) struct Roster(RwLock<BTreeMap<Fingerprint, Node>>);
 
-/// Its number, and where the list says that it is.
+/// A node's number and its listed addresses.
 type Node = (NodeNumber, Vec<IpAddr>);
 
 impl Roster {
-    /// Takes another list. What comes from a node that is not in it is dropped from now on.
+    /// Replaces the list. Messages from unlisted nodes are dropped from now on.
     ///
     /// # Errors
-    /// When two nodes cannot be told apart; the list is as it was.
+    /// Fails if two nodes have the same fingerprint, and leaves the list unchanged.
     pub(super) fn set(&self, peers: &Peers) -> Result<(), SameKey> {
         let mut nodes = BTreeMap::new();
         for (number, peer) in peers {
@@ -34,13 +34,13 @@ impl Roster {
         Ok(())
     }
 
-    /// Whose fingerprint this is.
+    /// Returns the node with this fingerprint.
     pub(super) fn number(&self, fingerprint: Fingerprint) -> Option<NodeNumber> {
         let nodes = self.0.read().unwrap_or_else(PoisonError::into_inner);
         nodes.get(&fingerprint).map(|(number, _)| *number)
     }
 
-    /// Is this one of the places at which the list says that it is?
+    /// Returns whether `address` is one of the node's listed addresses.
     pub(super) fn is_at(&self, fingerprint: Fingerprint, address: SocketAddr) -> bool {
         let nodes = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let place = address.ip().to_canonical();

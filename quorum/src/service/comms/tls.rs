@@ -1,7 +1,7 @@
-//! What TLS is told: certificates are judged by their fingerprints, and every handshake is a whole one.
+//! TLS configuration: certificates are validated by fingerprint, and every handshake is a full one.
 //!
-//! A session that is resumed asks for no certificate, and would let a removed node back in. So there are no tickets,
-//! no stored sessions, and no early data.
+//! A resumed session presents no certificate, and would let a removed node back in. Tickets, stored
+//! sessions and early data are therefore disabled.
 
 use super::roster::Roster;
 use crate::host::now;
@@ -20,14 +20,14 @@ use rustls::{
 };
 use std::sync::Arc;
 
-/// What the two ends of a connection want of each other, with its version.
+/// The ALPN name of the heartbeat protocol, with its version.
 pub(super) const BEATS: &[u8] = b"qctl-beats/1";
-/// The same, with datagrams that are sealed beside QUIC as soon as the connection works.
+/// The heartbeat protocol in which sealed datagrams bypass QUIC once the connection works.
 pub(super) const SEALED_BEATS: &[u8] = b"qctl-beats/3";
 pub(super) const RECORDS: &[u8] = b"qctl-records/1";
 pub(super) const JOIN: &[u8] = b"qctl-join/1";
 
-/// What is wrong with a key or a setting, in the library's words.
+/// The TLS library's error message about a key or setting.
 pub(super) type Text = String;
 
 pub(in crate::service) fn provider() -> Arc<CryptoProvider> {
@@ -39,7 +39,8 @@ pub(in crate::service) fn provider() -> Arc<CryptoProvider> {
     Arc::new(provider)
 }
 
-/// The side that is called. Only a node of the roster gets through its handshake, or anybody while somebody is invited.
+/// Returns the QUIC server configuration. It admits only nodes in the roster, or any client while
+/// an invitation is open.
 pub(super) fn server(
     identity: &Identity,
     protocols: &[&[u8]],
@@ -54,7 +55,8 @@ pub(super) fn server(
     QuicServerConfig::try_from(config).map_err(|error| error.to_string())
 }
 
-/// The same for any transport. Only a key that `admits` accepts gets through the handshake.
+/// Returns a server configuration for any transport, which admits only the keys that `admits`
+/// accepts.
 pub(in crate::service) fn server_config(
     identity: &Identity,
     protocols: &[&[u8]],
@@ -78,7 +80,8 @@ pub(in crate::service) fn server_config(
     Ok(config)
 }
 
-/// The side that calls: it talks to the node of this fingerprint only, in one of these protocols.
+/// Returns a QUIC client configuration that offers `protocols` and accepts only the fingerprint
+/// `wanted`.
 pub(super) fn client(
     identity: &Identity,
     protocols: &[&[u8]],
@@ -88,7 +91,7 @@ pub(super) fn client(
     QuicClientConfig::try_from(config).map_err(|error| error.to_string())
 }
 
-/// The same for any transport.
+/// Like `client`, for any transport.
 pub(in crate::service) fn client_config(
     identity: &Identity,
     protocols: &[&[u8]],
@@ -112,7 +115,8 @@ pub(in crate::service) fn client_config(
     Ok(config)
 }
 
-/// Who is at the other end, and what for. None from a peer that showed nothing, which no handshake lets through.
+/// Returns the peer's fingerprint and the negotiated protocol, or `None` if it presented none,
+/// which no handshake allows.
 pub(super) fn who(connection: &quinn::Connection) -> Option<(Fingerprint, Vec<u8>)> {
     let certificates = connection.peer_identity()?;
     let certificates = certificates

@@ -1,7 +1,8 @@
 //! The groups and resources that a change would stop and start.
 //!
-//! The planner's forecast says where groups would run. For a group that stays, the rules of its node are applied to its resources: one
-//! with another type or other parameters restarts, and so does everything that needs it.
+//! The planner's forecast says where groups would run. For a group that stays, the rules of its
+//! node are applied to its resources: one with another type or other parameters restarts, and so
+//! does everything that needs it.
 
 use super::outlook::Outlook;
 use crate::service::requests::{Act, Action};
@@ -11,7 +12,7 @@ use quorum_core::placement::{WhatIf, forecast, state_of};
 use quorum_core::views::{Group, Resource};
 use std::collections::BTreeSet;
 
-/// The actions, and a remark for each changed group that is to run and could not.
+/// Returns the actions, and a remark for each changed group that should run but could not.
 pub(super) fn of(
     outlook: &Outlook<'_>,
     after: &Database,
@@ -65,7 +66,7 @@ pub(super) fn of(
     (actions, remarks)
 }
 
-/// What a move does to a group with a guest.
+/// Describes how a move affects a group with a guest.
 fn how_it_moves(group: &Group) -> Option<String> {
     let wanted = || group.resources.values().filter(|one| one.wanted);
     let guest = wanted().find(|one| one.kind == quorum_core::migration::GUEST)?;
@@ -118,7 +119,7 @@ fn running(group: &Group) -> BTreeSet<&str> {
     closure(group, |one| one.wanted)
 }
 
-/// The resources for which this holds, and for all that they need.
+/// Returns the resources that satisfy `holds` together with all their dependencies.
 fn closure(group: &Group, holds: impl Fn(&Resource) -> bool) -> BTreeSet<&str> {
     let mut left: Vec<&Resource> = group.resources.values().filter(|one| holds(one)).collect();
     loop {

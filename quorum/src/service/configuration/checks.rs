@@ -1,7 +1,7 @@
-//! Mistakes that show when the objects of a file are compared with each other and with the cluster.
+//! Validates a file's objects against each other and against the cluster.
 //!
-//! The owner refuses most of them as well. They are found here so that each has its line. What the cluster already has is never a
-//! mistake, whichever version let it in.
+//! The owner would reject most of these errors too, but finding them here gives each its line
+//! number. Existing configuration is never an error, whichever version accepted it.
 
 use super::mistakes::{Mistakes, suggestion};
 use super::wishes::Wishes;
@@ -64,7 +64,7 @@ struct Checks<'a> {
     file: &'a Configuration,
     database: &'a Database,
     mistakes: Mistakes,
-    /// What the agents of this node say about themselves, by their types.
+    /// The cached metadata of this node's agents, by resource type.
     agents: BTreeMap<String, Option<Description>>,
 }
 
@@ -140,7 +140,8 @@ impl Checks<'_> {
         }
     }
 
-    /// Each agent is run once for its description. One that is not on this node may take any parameters.
+    /// Validates an OCF agent's parameters, running each agent once for its metadata. Accepts any
+    /// if the agent is not on this node.
     fn agent_accepts(&mut self, kind: &str, mut parameters: BTreeMap<String, String>) -> Outcome {
         if !kind.starts_with("ocf:") {
             return Ok(());
@@ -149,7 +150,7 @@ impl Checks<'_> {
         let Some(agent) = known.or_insert_with(|| ocf::describe(kind).ok()) else {
             return Ok(());
         };
-        // These are not the agent's.
+        // Skip the parameters that qctl interprets itself.
         parameters.retain(|name, _| name != "promotable" && !name.contains('-'));
         let names = agent.parameters.iter().map(|one| one.name.as_str());
         let is_unknown = |name: &&String| !names.clone().any(|known| known == name.as_str());
@@ -160,7 +161,8 @@ impl Checks<'_> {
         agent.check(&parameters)
     }
 
-    /// Agents and programs of others have parameters of their own; the built-in types have only those of their table.
+    /// Checks parameter names against the table of built-in types. Agents and third-party programs
+    /// define their own.
     fn parameters_are_known(
         &mut self,
         above: &str,
@@ -196,7 +198,8 @@ impl Checks<'_> {
     }
 }
 
-/// Storage that a running group gives up, with the name of that group. Nothing orders its unmount before another group's mount.
+/// Storage that a running group gives up, with the name of that group. Nothing orders its unmount
+/// before another group's mount.
 type GivenUp<'a> = BTreeMap<&'a str, &'a str>;
 
 fn given_up<'a>(wishes: &Wishes, database: &'a Database) -> GivenUp<'a> {

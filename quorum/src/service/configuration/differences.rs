@@ -19,7 +19,7 @@ const SHOWN_STATE: [&str; 9] = [
     "losses",
 ];
 
-/// What a plan shows in the place of a secret.
+/// The placeholder for a secret in a plan.
 const HIDDEN: &str = "(secret)";
 
 pub(super) fn between(before: &Database, after: &Database, effects: &[Effect]) -> Vec<Difference> {

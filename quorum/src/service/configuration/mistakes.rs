@@ -1,31 +1,31 @@
-//! What is wrong with a file, line by line.
+//! The validation errors of a file, with their line numbers.
 
 use crate::service::admin::Problem;
 use quorum_core::change::code;
 use quorum_core::database::Refusal;
 use std::fmt;
 
-/// A message lists at most this many mistakes.
+/// Maximum number of errors in one message.
 const SHOWN_MAX: usize = 20;
 
-/// A message repeats at most this many characters about one mistake.
+/// Maximum length of one error, in characters.
 const TEXT_MAX: usize = 1024;
 
-/// Two names are alike from here on, where 1 is the same name.
+/// Similarity above which a name is suggested, where 1 means identical.
 const ALIKE: f64 = 0.8;
 
 /// Why a file cannot be applied.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Mistakes {
     found: Vec<(Option<usize>, String)>,
-    /// How many more there are.
+    /// The number of further errors that are not shown.
     more: usize,
-    /// The exit code, if the cluster refuses a file that is correct in itself.
+    /// The exit code, if the file is valid but the cluster refuses it.
     refused: Option<u8>,
 }
 
 impl Mistakes {
-    /// Notes a mistake. Its text is only made if it will be shown.
+    /// Records an error. `text` is called only if the error will be shown.
     pub(super) fn note(&mut self, line: Option<usize>, text: impl FnOnce() -> String) {
         if self.found.len() == SHOWN_MAX {
             self.more += 1;
@@ -38,7 +38,7 @@ impl Mistakes {
         self.found.sort();
     }
 
-    /// The value, unless there is a mistake.
+    /// Returns `value`, or the errors if there are any.
     pub(super) fn or<T>(self, value: T) -> Result<T, Self> {
         if self.found.is_empty() {
             Ok(value)
@@ -47,7 +47,7 @@ impl Mistakes {
         }
     }
 
-    /// As the answer to a request about the file with this name.
+    /// Converts the errors into the reply to a request about the named file.
     #[must_use]
     pub fn problem(&self, file: &str) -> Problem {
         let next = "correct the file, and run the same command again";
@@ -88,7 +88,7 @@ impl fmt::Display for Mistakes {
 
 impl std::error::Error for Mistakes {}
 
-/// The known name that is most like this one, if any is.
+/// Returns the most similar known name, if any is similar enough.
 pub(super) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let name: String = name.chars().take(128).collect();
     let name = name.to_lowercase();
@@ -98,7 +98,7 @@ pub(super) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> O
         .map(|(_, known)| known)
 }
 
-/// The nearest known name as a question, or else the first of the known ones.
+/// Returns a "did you mean" hint, or else lists the first known names.
 pub(super) fn suggestion<'a>(name: &str, known: impl Iterator<Item = &'a str> + Clone) -> String {
     if let Some(meant) = nearest(name, known.clone()) {
         return format!("did you mean {meant}?");

@@ -7,9 +7,11 @@
 //! ```
 //!
 //! Invariants:
-//! * the table of fields in [`quorum_core::views`] decides which keys a file has and checks their values;
-//! * an export contains no state and no value of a secret, and planning it on the same database yields no step;
-//! * every step is judged as the owner will judge it before the first one is sent.
+//! * the table of fields in [`quorum_core::views`] decides which keys a file has, and checks their
+//!   values;
+//! * an export contains no state and no secret values, and planning it against the same database
+//!   yields no step;
+//! * before the first step is sent, all steps are validated as the owner will validate them.
 
 mod actions;
 mod checks;
@@ -32,26 +34,26 @@ use quorum_core::database::{Database, Key, Value};
 use quorum_core::views::{By, Field, fields_of};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The longest file. An export of the largest database is shorter.
+/// Maximum size of a file, which exceeds the export of the largest database.
 pub const FILE_BYTES_MAX: usize = 6 * 1024 * 1024;
 
 /// The tables of a file that hold named objects, in the order of an export.
 pub const SECTIONS: [&str; 5] = ["nodes", "networks", "types", "alerts", "groups"];
 
-/// What a file says.
+/// The contents of a configuration file.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Configuration {
-    /// The name of the cluster that it describes.
+    /// The name of the cluster that the file describes.
     cluster: Option<String>,
-    /// Objects that it does not list are removed.
+    /// Whether objects that the file does not list are removed.
     prune: bool,
-    /// By their keys, such as `groups/web`. Each key of an application is an object of its own.
+    /// The objects by key, such as `groups/web`. Each application key is a separate object.
     objects: BTreeMap<String, Object>,
     /// The line of each key and object, if it was read from a file.
     lines: BTreeMap<String, usize>,
 }
 
-/// The settings of one object, by whole keys.
+/// The settings of one object, by full key.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Object {
     values: BTreeMap<String, Value>,
@@ -66,7 +68,7 @@ pub fn keys_of(objects: &str) -> impl Iterator<Item = &'static Field> + Clone + 
 }
 
 impl Configuration {
-    /// The configuration in this database.
+    /// Exports the configuration from a database.
     #[must_use]
     pub fn of(database: &Database) -> Self {
         let views = database.views();
@@ -96,10 +98,10 @@ impl Configuration {
         all
     }
 
-    /// Sets a whole key, such as `groups/web/prefer`.
+    /// Sets a full key, such as `groups/web/prefer`.
     ///
     /// # Errors
-    /// Why a file cannot have this key or this value.
+    /// Fails if the key or the value is not allowed in a file.
     pub fn set(&mut self, key: &str, value: Value) -> Result<(), String> {
         let field = quorum_core::views::form_of(key).filter(|field| field.by != By::Cluster);
         let field = field.ok_or("is no key of the configuration")?;
@@ -183,13 +185,13 @@ fn is_going(database: &Database, object: &str) -> bool {
     flag("deleting").or_else(|| flag("evicted")) == Some(true)
 }
 
-/// Is this the key that says whether a group or a resource runs?
+/// Returns whether this key controls whether a group or resource runs.
 fn is_wanted(key: &str) -> bool {
     key.ends_with("/wanted")
         && quorum_core::views::form_of(key).is_some_and(|field| field.name == "wanted")
 }
 
-/// Is the value of this key a secret, by its name?
+/// Returns whether the key's name marks its value as a secret.
 fn holds_secret(key: &str) -> bool {
     let Some((above, name)) = key.rsplit_once('/') else {
         return false;

@@ -1,4 +1,5 @@
-//! The plan of a change or of a file, made by the code that would judge the change and place the groups.
+//! Plans a change or a file, with the same code that would validate the change and place the
+//! groups.
 
 use super::mistakes::Mistakes;
 use super::wishes::Wishes;
@@ -9,10 +10,10 @@ use quorum_core::database::{Database, Effect, Refusal};
 use quorum_core::placement::{Clock, Seen};
 use ring::digest::{Context, SHA256};
 
-/// The bytes of a token.
+/// Length of a plan token, in bytes.
 const TOKEN_BYTES: usize = 6;
 
-/// A cluster at one moment: what plans are made from.
+/// A snapshot of a cluster, from which plans are made.
 #[derive(Debug)]
 pub struct Outlook<'a> {
     pub(super) database: &'a Database,
@@ -21,7 +22,7 @@ pub struct Outlook<'a> {
 }
 
 impl<'a> Outlook<'a> {
-    /// A cluster with this database, of whose nodes and groups this was reported.
+    /// Creates a snapshot from a database and the reported state of its nodes and groups.
     #[must_use]
     pub const fn new(database: &'a Database, seen: Seen, clock: Clock) -> Self {
         Self {
@@ -31,18 +32,18 @@ impl<'a> Outlook<'a> {
         }
     }
 
-    /// What this change would do.
+    /// Returns what the change would do.
     ///
     /// # Errors
-    /// The refusal that it would get.
+    /// Returns the refusal that the change would get.
     pub fn plan_change(&self, change: &Change) -> Result<ChangePlan, Refusal> {
         Ok(self.plan(self.judge(change, self.database)?))
     }
 
-    /// What this file would change, and the steps that do it.
+    /// Returns what the file would change, and the steps that apply it.
     ///
     /// # Errors
-    /// The mistakes of the file, or the refusal that one of its steps would get.
+    /// Returns the file's validation errors, or the refusal that one of its steps would get.
     pub fn plan_file(&self, file: &Configuration) -> Result<ConfigPlan, Mistakes> {
         let mut wishes = Wishes::of(file, self.database);
         checks::check(file, &wishes, self.database)?;
@@ -84,7 +85,8 @@ impl<'a> Outlook<'a> {
         plan
     }
 
-    /// It depends on the configuration and on the steps, and not on the state: a failover leaves it valid.
+    /// Computes the plan token. It depends on the configuration and the steps but not on the state,
+    /// so it survives a failover.
     fn token(&self, steps: &[ApplyStep]) -> String {
         let mut sum = Context::new(&SHA256);
         for (key, value) in self.database.below("") {

@@ -1,4 +1,5 @@
-//! The text of a file as a configuration. Each key is checked by itself here; `checks` compares them with each other.
+//! Parses a configuration file. Each key is validated in isolation here; `checks` compares the keys
+//! with each other.
 
 use super::mistakes::{Mistakes, nearest, suggestion};
 use super::values::Written;
@@ -17,10 +18,10 @@ const TYPOGRAPHIC: [char; 7] = ['“', '”', '„', '‘', '’', '\u{a0}', '�
 type Item<'a> = &'a Spanned<DeValue<'a>>;
 
 impl Configuration {
-    /// Reads the text of a file, with any line ends and with or without a byte-order mark.
+    /// Parses a file's text, with any line endings and an optional byte-order mark.
     ///
     /// # Errors
-    /// Its mistakes, each with its line.
+    /// Returns the validation errors, each with its line.
     pub fn read(text: &str) -> Result<Self, Mistakes> {
         let mut mistakes = Mistakes::default();
         if text.len() > FILE_BYTES_MAX {
@@ -53,14 +54,14 @@ struct Reader<'a> {
     mistakes: Mistakes,
 }
 
-/// Where a table is.
+/// The location of a table in the configuration.
 #[derive(Clone, Copy)]
 struct Place<'a> {
-    /// The key of its object, such as `groups/web`.
+    /// The key of the table's object, such as `groups/web`.
     object: &'a str,
-    /// Its own key: that of the object, or of one of its resources.
+    /// The table's own key: that of the object, or of one of its resources.
     above: &'a str,
-    /// Whose fields it has.
+    /// The kind of object whose fields the table has.
     fields: &'a str,
 }
 
@@ -100,7 +101,7 @@ impl<'a> Reader<'a> {
         entries
     }
 
-    /// The entries of what has to be a table.
+    /// Returns the entries of `item`, or records an error if it is not a table.
     fn table(&mut self, line: usize, key: &str, item: Item<'a>) -> Vec<(usize, &'a str, Item<'a>)> {
         if let Some(table) = item.get_ref().as_table() {
             return self.entries(table);
@@ -111,7 +112,7 @@ impl<'a> Reader<'a> {
         Vec::new()
     }
 
-    /// The value, or a note of what is wrong with it.
+    /// Returns the value, or records its error.
     fn checked<T>(&mut self, line: usize, name: &str, value: Result<T, String>) -> Option<T> {
         let note = |why| self.mistakes.note(Some(line), || format!("{name} {why}"));
         value.map_err(note).ok()
@@ -322,7 +323,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The keys of an object that are no fields.
+/// Returns the keys of an object that are not fields.
 fn tables_in(fields: &str) -> &'static [&'static str] {
     match fields {
         "groups" => &["resources"],

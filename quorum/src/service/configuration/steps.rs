@@ -1,8 +1,9 @@
-//! Cuts what a file changes into transactions.
+//! Splits a file's changes into transactions.
 //!
-//! Most files need one. Running groups that are removed get a step of their own before the rest, because a new group may use their
-//! disks. A change that exceeds one transaction is cut so that every step leaves a valid cluster: a group comes after those that it
-//! waits for, and keeps apart from another one from the step that creates that.
+//! Most files need only one. Running groups are removed in a separate first step, because a new
+//! group may use their disks. A change that exceeds one transaction is split so that every step
+//! leaves a valid cluster: a group comes after the groups that it waits for, and an `apart`
+//! constraint is added in the step that creates the other group.
 
 use super::Object;
 use super::outlook::Outlook;
@@ -13,18 +14,19 @@ use quorum_core::change::{Change, Revision, Verb, code, configured, digest};
 use quorum_core::database::{Database, Effect, Refusal, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A step ends at this size, which leaves room for its encoding in [`Change::BYTES_MAX`].
+/// Maximum size of a step, which leaves room for its encoding within [`Change::BYTES_MAX`].
 const STEP_BYTES: usize = 96 * 1024;
 
-/// A step ends at this many keys: the owner judges it on the thread that also keeps the leases.
+/// Maximum keys per step, because the owner validates a step on the thread that also maintains the
+/// leases.
 const STEP_KEYS: usize = 1024;
 
-/// The nodes answer questions about at most this many resources at once.
+/// Maximum number of resources per step that need a preflight check on the nodes.
 const STEP_LOOKS: usize = 64;
 
 type Changes = BTreeMap<String, Option<PlannedValue>>;
 
-/// The steps, and all their effects in order.
+/// Returns the steps, and all their effects in order.
 pub(super) fn cut(
     outlook: &Outlook<'_>,
     wishes: &Wishes,
@@ -67,7 +69,7 @@ pub(super) fn cut(
     Ok((cutter.steps, cutter.effects))
 }
 
-/// The change that a step asks for.
+/// Converts a step into the change that it requests.
 #[must_use]
 pub fn verb_of(step: ApplyStep) -> Verb {
     let value = |value| match value {
@@ -104,7 +106,7 @@ struct Cutter<'a> {
     /// The objects of the next step.
     batch: Vec<&'a str>,
     weight: Weight,
-    /// Groups that are to keep apart from one that a later step creates.
+    /// Groups with an `apart` constraint on a group that a later step creates.
     unfinished: Vec<&'a str>,
     steps: Vec<ApplyStep>,
     effects: Vec<Effect>,
@@ -210,7 +212,8 @@ impl<'a> Cutter<'a> {
         Ok(())
     }
 
-    /// The changes of an object, except that it names no group in `apart` that does not exist after this step.
+    /// Returns an object's changes, omitting from `apart` any group that does not exist after this
+    /// step.
     fn possible_changes(
         &mut self,
         object: &'a str,
@@ -233,7 +236,7 @@ impl<'a> Cutter<'a> {
     }
 }
 
-/// What makes an object of the database equal to this one.
+/// Returns the changes that make an object in the database equal to `target`.
 fn changes(database: &Database, object: &str, wish: &Object) -> Changes {
     let mut changes = Changes::new();
     let resources: BTreeSet<&str> = wish.resources(object).collect();
@@ -265,7 +268,8 @@ fn planned(value: &Value) -> PlannedValue {
     other.unwrap_or_else(|| PlannedValue::Text(value.to_string()))
 }
 
-/// The keys of the groups that change, each after those that it is to wait for. The owner refuses a circle, in any order.
+/// Returns the keys of the changed groups in dependency order. The owner rejects a cycle in any
+/// order.
 fn groups_in_order<'a>(wishes: &'a Wishes, database: &Database) -> Vec<&'a str> {
     let waits_for = |name: &str| match wishes.changed.get(&format!("groups/{name}")) {
         Some(wish) => ["after", "with"]

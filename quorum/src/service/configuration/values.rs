@@ -1,4 +1,4 @@
-//! A value of TOML as the value of a field.
+//! Converts TOML values to field values.
 
 use quorum_core::database::Value;
 use quorum_core::views::{Field, Form};
@@ -21,7 +21,7 @@ impl<'a> Written<'a> {
         }
     }
 
-    /// As a text. A number or a flag stays as it was written: `1.10` is not `1.1`.
+    /// Returns the value as text. A number or flag keeps its spelling: `1.10` is not `1.1`.
     pub(super) fn as_text(self) -> Result<String, String> {
         if self.text.contains(char::REPLACEMENT_CHARACTER) {
             return Err("has a character that is not UTF-8: save the file as UTF-8".to_owned());
@@ -40,7 +40,7 @@ impl<'a> Written<'a> {
         }
     }
 
-    /// As a list of texts. A single value is a list of one.
+    /// Returns the value as a list of texts. A single value becomes a list of one.
     pub(super) fn as_list(self) -> Result<Vec<String>, String> {
         let Some(all) = self.value.as_array() else {
             return self.as_text().map(|text| vec![text]);
@@ -50,7 +50,7 @@ impl<'a> Written<'a> {
             .collect()
     }
 
-    /// As the value of this field. A text is read as on the command line.
+    /// Converts the value for `field`. Text is parsed as on the command line.
     pub(super) fn as_field(self, field: &Field) -> Result<Value, String> {
         let value = if self.value.is_array() {
             Value::List(self.as_list()?)
@@ -66,7 +66,7 @@ impl<'a> Written<'a> {
     }
 }
 
-/// A duration with a unit, or hours without their minutes, in the form that the database has.
+/// Converts a duration with a unit, or hours without minutes, to the database's form.
 fn time(field: &Field, typed: &str) -> Option<String> {
     if field.form == Form::Failback {
         let time = |text: &str| {

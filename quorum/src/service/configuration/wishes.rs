@@ -1,7 +1,7 @@
-//! What a file wants of one cluster: the configuration that each object is to have there.
+//! The desired state that a file defines for each object of one cluster.
 //!
-//! A file leaves some things as they are: secrets that it only names, whether a group runs unless it says so, and the addresses of
-//! nodes, since a wrong one would cut the node off.
+//! A file leaves some things unchanged: secrets that it only names, whether a group runs (unless
+//! the file says so), and node addresses, since a wrong one would cut the node off.
 
 use super::{Configuration, Object, objects_in};
 use quorum_core::change::configured;
@@ -9,10 +9,10 @@ use quorum_core::database::{Database, Key, Value};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-/// A file, completed from a database.
+/// A file's desired state, completed from the database.
 #[derive(Debug, Default)]
 pub(super) struct Wishes {
-    /// The objects that differ, each as it is to be.
+    /// The desired configuration of each object that differs.
     pub(super) changed: BTreeMap<String, Object>,
     /// The keys of the objects to remove.
     pub(super) removed: Vec<String>,
@@ -45,7 +45,7 @@ impl Wishes {
             } else if let Some(value) = present.get(key.as_str())
                 && wish.values.get(key).and_then(Value::text) == Some(&value.to_string())
             {
-                // A file has every value of an application as a text.
+                // Unchanged: a file stores every application value as text.
                 continue;
             }
             for secret in &object.secrets {
@@ -105,7 +105,7 @@ impl Wishes {
             return;
         }
         self.secrets.push(key.to_owned());
-        // A service that starts without its password may let everybody in.
+        // Keep the resource stopped, since a service without its password may admit any client.
         let names: Vec<&str> = key.split('/').collect();
         if let ["groups", group, "resources", resource, "parameters", _] = names[..] {
             let above = format!("groups/{group}/resources/{resource}");
@@ -149,7 +149,8 @@ impl Wishes {
                     }
                     false
                 }
-                // The file may have another name for it. One in which a node has an address would be found again at once.
+                // Remove a network that the file lists under another name. Do not prune one in
+                // which a node has an address, since it would be rediscovered at once.
                 Some(("networks", network)) => views.networks.get(network).is_some_and(|network| {
                     let is_used = addresses.iter().any(|one| network.prefix.has(one.ip()));
                     prefixes.contains(&network.prefix) || prunes && !is_used
@@ -160,7 +161,7 @@ impl Wishes {
                 self.removed.push(object);
             }
         }
-        // A key of an application goes after those below it, which would have to be written again otherwise.
+        // Remove an application key after its children, which would otherwise have to be rewritten.
         self.removed.sort_by(|one, other| {
             let is_app = |key: &str| Key::is_an_applications(key);
             (is_app(one), other).cmp(&(is_app(other), one))

@@ -1,4 +1,5 @@
-//! A configuration as the text of a file. Equal configurations give equal texts, so that a diff shows only what has changed.
+//! Formats a configuration as TOML. Equal configurations give equal text, so that a diff shows only
+//! real changes.
 
 use super::{Configuration, Object, SECTIONS, keys_of};
 use quorum_core::database::Value;
@@ -65,7 +66,7 @@ fn secrets(f: &mut Formatter<'_>, names: impl Iterator<Item = String>) -> fmt::R
     writeln!(f, "secrets = {}", Literal(&Value::List(names)))
 }
 
-/// A key of TOML, in quotes where it needs them.
+/// A TOML key, quoted if necessary.
 struct Name<'a>(&'a str);
 
 impl Display for Name<'_> {
@@ -79,12 +80,12 @@ impl Display for Name<'_> {
     }
 }
 
-/// A string of TOML on one line.
+/// A single-line TOML string.
 struct Text<'a>(&'a str);
 
 impl Display for Text<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        // The reader takes a replacement character in the file for a sign of a wrong encoding.
+        // Escape replacement characters, which the parser treats as a sign of a wrong encoding.
         let is_odd = |c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER;
         let text = self.0;
         if !text.contains(is_odd) {
@@ -109,7 +110,7 @@ impl Display for Text<'_> {
     }
 }
 
-/// A value of TOML.
+/// A TOML value.
 struct Literal<'a>(&'a Value);
 
 impl Display for Literal<'_> {

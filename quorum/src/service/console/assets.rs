@@ -1,7 +1,7 @@
 //! The files of the page, and the headers with which they are served.
 
-/// The page's `Content-Security-Policy`. With trusted types and no policy, the browser refuses every attempt to parse a
-/// string as markup.
+/// The page's `Content-Security-Policy`. With trusted types and no policy, the browser refuses
+/// every attempt to parse a string as markup.
 pub const CONTENT_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
     require-trusted-types-for 'script'; trusted-types 'none'";
@@ -20,9 +20,9 @@ pub const HEADERS: [(&str, &str); 6] = [
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Asset {
-    /// The value of its `Content-Type`.
+    /// The file's `Content-Type`.
     pub content_type: &'static str,
-    /// Its content.
+    /// The file's content.
     pub bytes: &'static [u8],
 }
 
@@ -38,7 +38,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "actions.js" "forecast.js" "why.js"
 };
 
-/// The file at this path of a request: `/` is the page, and its parts are below `/page/`.
+/// Returns the file for a request path: `/` is the page, and its parts are under `/page/`.
 #[must_use]
 pub fn asset(path: &str) -> Option<Asset> {
     let name = match path {

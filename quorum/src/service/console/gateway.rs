@@ -1,4 +1,5 @@
-//! The loopback server of `qctl console`: it serves the page, and passes the page's requests to one node's socket.
+//! The loopback server of `qctl console`: it serves the page, and passes the page's requests to one
+//! node's socket.
 
 use super::guard::{self, Refusal, header, refusal};
 use super::sessions::Sessions;
@@ -26,28 +27,30 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio::sync::{Semaphore, oneshot};
 
-/// The longest body of a request. The page sends a name and a reason.
+/// Maximum size of a request body. The page sends only a name and a reason.
 const BODY_BYTES_MAX: usize = 16 * 1024;
 
-/// The longest head of a request. Other programs on the loopback may have left cookies in the browser.
+/// Maximum size of a request's headers, which may include cookies of other programs on the
+/// loopback.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 
-/// The head of a request, and then its body, must arrive within this time. An idle connection is closed after it.
+/// Timeout for a request's headers, and again for its body. It also closes idle connections.
 const ARRIVAL_MAX: Duration = Duration::from_secs(10);
 
-/// Further connections wait in the socket's queue. A browser opens six.
+/// Maximum number of connections; further ones wait in the socket's backlog. A browser opens six.
 const CONNECTIONS_MAX: usize = 256;
 
 /// The pause after a connection could not be accepted.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 
-/// No request of the page takes longer, unless its node has died. A browser that hangs up ends it earlier.
+/// Timeout of a forwarded request, reached only if the node has died. A browser that disconnects
+/// ends the request earlier.
 const ANSWER_MAX: Duration = Duration::from_secs(120);
 
 /// A page counts as open for this long after its last request.
 const WATCHED_FOR: Duration = Duration::from_secs(10);
 
-/// The header in which a client names how long it waits.
+/// The header with the client's timeout, in milliseconds.
 const WITHIN: &str = "qctl-within-ms";
 
 /// The exit codes of `qctl` for a service that does not run, and for an outcome that is not known.
@@ -56,7 +59,7 @@ const UNKNOWN: u8 = 112;
 
 type Answer = Response<Either<Full<Bytes>, Incoming>>;
 
-/// How a gateway starts.
+/// The settings of a gateway.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct GatewaySettings {
@@ -64,7 +67,7 @@ pub struct GatewaySettings {
     pub port: u16,
     /// The socket of the node's service.
     pub socket: PathBuf,
-    /// Every change is refused.
+    /// Whether to refuse every change.
     pub read_only: bool,
 }
 
@@ -94,7 +97,7 @@ impl Gateway {
     /// Listens on 127.0.0.1.
     ///
     /// # Errors
-    /// When the port is taken, or the OS has no thread to give.
+    /// Fails if the port is in use, or a thread cannot be started.
     pub fn start(settings: GatewaySettings) -> io::Result<Self> {
         let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, settings.port))?;
         listener.set_nonblocking(true)?;
@@ -110,7 +113,7 @@ impl Gateway {
         let (stop, stopped) = oneshot::channel::<()>();
         let of_thread = shared.clone();
         let thread = runtime::thread("qctl-console", move || async move {
-            // A runtime accepts every listener that is bound and non-blocking.
+            // Cannot fail: the listener is bound and non-blocking.
             let Ok(listener) = TcpListener::from_std(listener) else {
                 return;
             };
@@ -127,22 +130,22 @@ impl Gateway {
         })
     }
 
-    /// A new link that admits one browser, within [`LINK_LIFE`](super::LINK_LIFE). Its secret is in the fragment, so a
-    /// program that only fetches a preview neither sends it nor uses it up.
+    /// Creates a link that admits one browser within [`LINK_LIFE`](super::LINK_LIFE). The secret is
+    /// in the fragment, so a program that fetches a preview neither sends it nor uses it up.
     ///
     /// # Errors
-    /// When the OS has no random numbers.
+    /// Fails if the OS provides no random numbers.
     pub fn link(&self) -> io::Result<String> {
         let secret = self.shared.state().sessions.link(now())?;
         Ok(format!("http://{}/#once={secret}", self.address))
     }
 
-    /// Passes further requests to the service behind this socket.
+    /// Forwards later requests to the service at `socket`.
     pub fn switch_to(&self, socket: &Path) {
         socket.clone_into(&mut self.shared.state().socket);
     }
 
-    /// Has a page asked for something in the last few seconds?
+    /// Returns whether a page has sent a request in the last few seconds.
     #[must_use]
     pub fn is_watched(&self) -> bool {
         let last = self.shared.state().last_request;
@@ -177,7 +180,7 @@ async fn accept(listener: &TcpListener, shared: &Arc<Shared>) {
 }
 
 async fn serve(shared: &Shared, stream: TcpStream) {
-    // Without it answers are only slower.
+    // If this fails, responses are only slower.
     drop(stream.set_nodelay(true));
     let service = service_fn(move |request| async move {
         let answer = shared.answer(request).await;
@@ -229,7 +232,7 @@ impl Shared {
                 Ok(document(StatusCode::OK, &json!({})))
             }
             (_, path) => {
-                // Every version of the service answers the paths without a version.
+                // Every version of the service supports the unversioned paths.
                 let path = path.strip_prefix("/v1").unwrap_or_default();
                 guard::offered(&head.method, path, self.read_only)?;
                 let query = head.uri.query().map(|query| format!("?{query}"));
@@ -253,7 +256,8 @@ impl Shared {
         }
     }
 
-    /// Who the node takes this console for. An earlier version does not say, and judges each change when it comes.
+    /// Asks the node for this console's identity. An earlier version cannot report it, and
+    /// authorizes each change on arrival.
     async fn whoami(&self) -> Result<Answer, Refusal> {
         let answer = self.pass_on(&Method::GET, "/v1/whoami", None, Bytes::new());
         let (head, body) = answer.await?.into_parts();
@@ -268,7 +272,8 @@ impl Shared {
         Ok(document(StatusCode::OK, &who))
     }
 
-    /// Sends one request to the node, once: a change whose answer is lost may have been made.
+    /// Forwards a request to the node. Never retries, because a change whose reply is lost may have
+    /// been made.
     async fn pass_on(
         &self,
         method: &Method,
@@ -297,7 +302,7 @@ impl Shared {
         let exchange = async {
             let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream));
             let (mut sender, connection) = handshake.await.ok()?;
-            // Its end shows in the answer.
+            // Connection errors surface through the response.
             drop(tokio::spawn(connection));
             sender.send_request(request.ok()?).await.ok()
         };
@@ -309,7 +314,7 @@ impl Shared {
     }
 }
 
-/// A whole body. One that announces too many bytes is refused before any of them is read.
+/// Reads a whole body. A body that announces too many bytes is rejected unread.
 async fn read(body: Incoming) -> Result<Bytes, Refusal> {
     let too_long = || {
         let message = format!("a request to the console has at most {BODY_BYTES_MAX} bytes");
@@ -326,7 +331,8 @@ async fn read(body: Incoming) -> Result<Bytes, Refusal> {
     Ok(body.map_err(|_long| too_long())?.to_bytes())
 }
 
-/// The answer without a session. `login` tells the page that no token form would help.
+/// Returns the response to a request without a session. `login` shows the page that a token form
+/// would not help.
 fn locked(message: &str) -> Answer {
     let next = "press Enter where qctl console runs, and open the new link";
     let (status, error) = refusal(StatusCode::UNAUTHORIZED, message, next);

@@ -5,10 +5,10 @@ use hyper::header::{CONTENT_TYPE, HOST, ORIGIN};
 use hyper::{HeaderMap, Method, StatusCode};
 use quorum_core::change::code;
 
-/// The status of a refusal, and its words.
+/// The HTTP status and message of a refusal.
 pub(super) type Refusal = (StatusCode, Problem);
 
-/// The names under which a browser reaches the loopback. A site that points its own name there has none of them.
+/// The host names of the loopback. A site that points its own name there matches none of them.
 const LOOPBACK: [&str; 3] = ["127.0.0.1", "localhost", "[::1]"];
 
 pub(super) fn refusal(status: StatusCode, message: &str, next: &str) -> Refusal {
@@ -16,11 +16,12 @@ pub(super) fn refusal(status: StatusCode, message: &str, next: &str) -> Refusal 
 }
 
 pub(super) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    // A value that is not text must not pass for a missing one.
+    // A value that is not text must not be treated as missing.
     (headers.get(name)).map(|value| value.to_str().unwrap_or_default())
 }
 
-/// Refuses a request for another host name (DNS rebinding). Any port is accepted, since `ssh -L` may change it.
+/// Refuses a request for another host name (DNS rebinding). Any port is accepted, since `ssh -L`
+/// may change it.
 pub(super) fn host(headers: &HeaderMap) -> Result<&str, Refusal> {
     let host = header(headers, HOST.as_str()).unwrap_or_default();
     let is_port = |port: &str| port.parse::<u16>().is_ok();
@@ -59,8 +60,8 @@ pub(super) fn origin(method: &Method, headers: &HeaderMap, host: &str) -> Result
     Ok(())
 }
 
-/// Refuses what the page has no button for. A stolen session therefore cannot create a group, which would run a command
-/// as root.
+/// Refuses requests that the page never sends. A stolen session therefore cannot create a group,
+/// which would run a command as root.
 pub(super) fn offered(method: &Method, path: &str, read_only: bool) -> Result<(), Refusal> {
     let parts: Vec<&str> = path.split('/').skip(1).collect();
     // No name is empty or has a percent sign, so the service splits the path in the same way.

@@ -1,7 +1,8 @@
 //! Links that work once, and the sessions that browsers get for them.
 //!
-//! A session is not a cookie, because a browser sends a cookie to every port of a host, and other users of this machine
-//! may listen on the loopback too. The page keeps it in storage that belongs to its port, and sends it in a header.
+//! A session is not a cookie, because a browser sends a cookie to every port of a host, and other
+//! users of this machine may listen on the loopback too. The page keeps it in storage that belongs
+//! to its port, and sends it in a header.
 
 use crate::service::random;
 use data_encoding::BASE64URL_NOPAD;
@@ -10,10 +11,10 @@ use std::collections::VecDeque;
 use std::io;
 use std::time::Duration;
 
-/// A link that nobody has opened expires after this time.
+/// How long an unused link stays valid.
 pub const LINK_LIFE: Duration = Duration::from_secs(15 * 60);
 
-/// Beyond this many links, or sessions, the oldest one ends.
+/// Maximum number of links, and of sessions. Beyond it, the oldest one is dropped.
 const KEPT_MAX: usize = 64;
 
 /// Secrets are compared by their hashes, so the time of a comparison reveals nothing.
@@ -27,7 +28,7 @@ pub(super) struct Sessions {
 }
 
 impl Sessions {
-    /// The secret of a new link.
+    /// Creates a link and returns its secret.
     pub(super) fn link(&mut self, now: Instant) -> io::Result<String> {
         let secret = secret()?;
         keep(&mut self.links, (hash(&secret), now + LINK_LIFE));

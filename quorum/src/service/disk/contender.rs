@@ -1,4 +1,4 @@
-//! Contends for the disk when the node wants it, with an arbiter of its own for each term.
+//! Contends for a quorum disk on the node's behalf, with a new arbiter for each term.
 
 use super::{Seat, Told};
 use crate::arbiter::{
@@ -19,21 +19,21 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// The bound on opening the disk.
+/// Timeout for opening the disk.
 const OPEN_MAX: Duration = Duration::from_secs(5);
 
 enum ContenderOrder {
     Arbiter(ArbiterOrder),
-    /// With the node's copy of the database.
+    /// Reads the log. Carries the node's replica of the database.
     Look(Box<Database>),
-    /// What the log says, or nothing.
+    /// The state of the log, or `None` if it could not be read.
     Looked(Option<LogState>),
     Notice(Notice),
-    /// The arbiter has ended, and all its notices are reported.
+    /// The arbiter has exited, and all its notices have been reported.
     Over,
 }
 
-/// Takes the news of a slot. With that of a hold comes the right to write.
+/// Callback for a slot's updates. An update that the disk is held comes with the right to write.
 type Report = Box<dyn Fn(News, Option<Ownership>) + Send>;
 
 /// A term of contending or owning.
@@ -43,7 +43,7 @@ struct Term {
     wwid: Option<String>,
 }
 
-/// The terms of this node. Dropping it is a crash to the disk.
+/// Runs this node's terms on one disk. From the disk's point of view, dropping it is a crash.
 #[derive(Debug)]
 pub struct Contender {
     orders: Sender<ContenderOrder>,
@@ -73,10 +73,10 @@ impl std::fmt::Debug for ContenderOrder {
 }
 
 impl Contender {
-    /// Starts the thread; it contends when it is told to.
+    /// Starts the thread, which contends only once it is ordered to.
     ///
     /// # Errors
-    /// When the OS has no thread to give.
+    /// When the thread cannot be spawned.
     pub fn start(seat: Seat, told: impl Fn(Told) + Send + 'static) -> io::Result<Self> {
         let report = move |news, ownership: Option<Ownership>| {
             let heard = match news {
@@ -93,7 +93,8 @@ impl Contender {
         Self::of_slot(seat, None, Box::new(report))
     }
 
-    /// The same for a slot of the custody. With a world-wide name, no other disk is taken for it, whatever its name leads to later.
+    /// Like `start`, for a slot of the quorum disk manager. If `wwid` is given, any other disk is
+    /// rejected, even if the disk's name later resolves to it.
     pub(in crate::service) fn of_slot(
         seat: Seat,
         wwid: Option<String>,
@@ -121,37 +122,40 @@ impl Contender {
         })
     }
 
-    /// Register, and take nothing before [`Self::contend`].
+    /// Registers, but does not take the disk before [`Self::contend`].
     pub fn stand_in_line(&self) {
         self.order(ArbiterOrder::StandInLine);
     }
 
-    /// Contend from now on, until the disk is won or this is withdrawn.
+    /// Contends until the disk is won or the node withdraws.
     pub fn contend(&self) {
         self.order(ArbiterOrder::Contend);
     }
 
-    /// Contend no more; an owner gives the disk back.
+    /// Stops contending. An owner releases the disk.
     pub fn withdraw(&self) {
         self.order(ArbiterOrder::Withdraw);
     }
 
-    /// The mark of a hand-over is in the log: the disk stays held for whoever reads it.
+    /// Parks after the hand-over mark has been logged. The disk stays held for the node that reads
+    /// the mark.
     pub fn park(&self) {
         self.order(ArbiterOrder::Park);
     }
 
-    /// Give the disk back, and contend for it never again.
+    /// Releases the disk and stops contending permanently.
     pub fn leave(self) {
         self.order(ArbiterOrder::Leave);
     }
 
-    /// Read the cluster's log, whoever writes it; [`Told::LogSeen`] says what it has, if it can be read.
+    /// Reads the cluster's log, even if another node is writing it. If the log is readable,
+    /// [`Told::LogSeen`] reports its contents.
     pub fn look(&self) {
         self.look_with(Database::new());
     }
 
-    /// The same with the node's database, which saves reading a hosted log that has the same.
+    /// Like `look`, but takes the node's replica, to avoid reading a hosted log with the same
+    /// contents.
     pub(in crate::service) fn look_with(&self, copy: Database) {
         self.send(ContenderOrder::Look(Box::new(copy)));
     }
@@ -161,12 +165,12 @@ impl Contender {
     }
 
     fn send(&self, order: ContenderOrder) {
-        // Without its thread there is no service either.
+        // Sending fails only if the thread has exited, and then the service is gone too.
         let _ended = self.orders.send(order);
     }
 
-    /// The node is well and wants the disk defended; its keys say whether a network leads to it. Never blocks for longer than a
-    /// look.
+    /// Signals that the node is healthy and wants the disk defended. The node's keys show whether
+    /// it is reachable over a network. Blocks only momentarily.
     pub fn feed(&self, is_reached: bool) {
         self.feed_with(KeyMarks::new(is_reached));
     }
@@ -180,32 +184,32 @@ impl Contender {
         }
     }
 
-    /// Another node has parked: look for its mark now.
+    /// Checks for the hand-over mark immediately, because another node has parked.
     pub fn handed_over(&self) {
         self.order(ArbiterOrder::LookForMark);
     }
 
-    /// The log has been claimed under this incarnation.
+    /// Records that the log has been claimed under this incarnation.
     pub fn claimed(&self, incarnation: u64) {
         if let Some(term) = &*lock(&self.present) {
             term.arbiter.claimed(incarnation);
         }
     }
 
-    /// The present term's ownership, while it owns the disk.
+    /// Returns the current term's ownership, while this node owns the disk.
     #[must_use]
     pub fn ownership(&self) -> Option<Ownership> {
         let present = lock(&self.present);
         present.as_ref().and_then(|term| term.arbiter.ownership())
     }
 
-    /// The world-wide name of the disk that is contended for, if it has one.
+    /// Returns the world-wide name of the contended disk, if it has one.
     #[must_use]
     pub fn wwid(&self) -> Option<String> {
         lock(&self.present).as_ref()?.wwid.clone()
     }
 
-    /// The disk itself, for the log of the present term.
+    /// Returns the logical unit that holds the current term's log.
     #[must_use]
     pub fn lun(&self) -> Option<Lun> {
         lock(&self.present).as_ref().map(|term| term.lun.clone())
@@ -223,7 +227,7 @@ struct Work {
     contention: Contention,
     present: Present,
     marks: Arc<AtomicU8>,
-    /// The log is being read on a thread of its own.
+    /// Whether a separate thread is reading the log.
     looks: bool,
     orders: Sender<ContenderOrder>,
 }
@@ -260,7 +264,8 @@ impl Work {
                 }
             }
             ContenderOrder::Over => {
-                // The way to a dead disk closes slowly, and the node looks in here with every heartbeat.
+                // Drop the term outside the lock: closing a dead disk is slow, and the node takes
+                // this lock on every heartbeat.
                 let over = lock(&self.present).take();
                 drop(over);
                 self.contention.is_gone(now());
@@ -290,7 +295,7 @@ impl Work {
                     Turn::Ended(ended) => (self.report)(News::Ended(ended), None),
                     Turn::CannotContend(why) => (self.report)(News::CannotContend(why), None),
                 },
-                // What a later core may ask for is none of this program's.
+                // Ignore steps that a later version of the core may add.
                 _ => {}
             }
         }
@@ -335,7 +340,7 @@ impl Work {
         });
     }
 
-    /// Nothing waits for it: a disk that does not answer keeps only this thread.
+    /// Reads the log on a separate thread, so that an unresponsive disk blocks nothing else.
     fn look(&mut self, copy: Database) {
         if std::mem::replace(&mut self.looks, true) {
             return;
@@ -343,7 +348,7 @@ impl Work {
         let (seat, wwid, orders) = (self.seat.clone(), self.wwid.clone(), self.orders.clone());
         let lun = lock(&self.present).as_ref().map(|term| term.lun.clone());
         std::thread::spawn(move || {
-            // A node that does not contend has no way to the disk open.
+            // A node that is not contending does not have the disk open.
             let lun = lun.or_else(|| {
                 let opened = open(&seat, Purpose::Verb, OPEN_MAX, seat.times.command_bound);
                 let (disk, lun) = opened.ok()?;
@@ -366,7 +371,7 @@ impl Work {
         } else {
             Box::new(lun.reader())
         };
-        // Only now: opening the disk may have taken seconds.
+        // Load the marks only now, because opening the disk may have taken seconds.
         manner.marks = Some(KeyMarks::from_bits(self.marks.load(Ordering::Acquire)));
         let arbiter = Arbiter::start_over(paths.collect(), Some(log), settings, manner)
             .map_err(|why: StartError| why.to_string())?;
@@ -410,7 +415,8 @@ impl QuorumLog for RootOnly {
     }
 }
 
-/// A name such as `/dev/sdb` may lead to another disk by now. Two disks of a set must never be one.
+/// Checks the disk's world-wide name. A name such as `/dev/sdb` may refer to another disk by now,
+/// and two members of a set must never be the same disk.
 fn is_meant(disk: &Disk, wwid: Option<&str>) -> Result<(), String> {
     match (wwid, disk.identity.wwid.as_deref()) {
         (Some(meant), found) if found != Some(meant) => Err(format!(
@@ -422,7 +428,8 @@ fn is_meant(disk: &Disk, wwid: Option<&str>) -> Result<(), String> {
     }
 }
 
-/// The disk, and the part of it that the log has, each of whose commands may take so long.
+/// Opens the disk and its log region. `command_bound` is the timeout of each command on that
+/// region.
 pub(super) fn open(
     seat: &Seat,
     purpose: Purpose,
@@ -453,18 +460,19 @@ fn open_disk(seat: &Seat, purpose: Purpose, bound: Duration) -> Result<Disk, Str
     disk.map_err(|why| why.to_string())
 }
 
-/// The world-wide name of the disk. Unlike [`reach`], it does not ask for the disk's blocks.
+/// Returns the disk's world-wide name. Unlike [`reach`], it does not access the disk's blocks.
 pub(in crate::service) fn identify(seat: &Seat, bound: Duration) -> Result<Option<String>, String> {
     Ok(open_disk(seat, Purpose::Verb, bound)?.identity.wwid)
 }
 
-/// The world-wide name of the disk, when it answers.
+/// Checks that the disk responds, and returns its world-wide name.
 pub(in crate::service) fn reach(seat: &Seat, bound: Duration) -> Result<Option<String>, String> {
     let (disk, _) = open(seat, Purpose::Verb, bound, seat.times.command_bound)?;
     Ok(disk.identity.wwid)
 }
 
-/// Makes an empty log there for this cluster. Nobody else uses the disk, so each command has the whole bound.
+/// Creates an empty log for this cluster on the disk. No other node uses the disk, so each command
+/// gets the full timeout.
 pub(in crate::service) fn make(seat: &Seat, bound: Duration) -> Result<(), String> {
     let (_, lun) = open(seat, Purpose::Verb, bound, bound)?;
     let storage = lun.unfenced();
@@ -478,7 +486,8 @@ pub(in crate::service) fn make(seat: &Seat, bound: Duration) -> Result<(), Strin
     made.map(drop).map_err(|why| why.to_string())
 }
 
-/// What the cluster's log has at present; none when it cannot be read whole, as while much is written.
+/// Returns the current state of the cluster's log, or `None` if it cannot be read completely, for
+/// example during heavy writing.
 fn read(seat: &Seat, lun: &Lun, copy: &Database) -> Option<LogState> {
     let (found, replayed) = open_log(lun, lun.reader(), Reading::Look, copy).ok()?;
     Wanted::from(seat.log_name().as_str())

@@ -1,16 +1,17 @@
-//! The quorum disk in the hands of a cluster's node: contended for, held, its log claimed and written.
+//! A node's driver for one quorum disk: contends for it, holds it, and claims and writes its log.
 //!
 //! ```text
-//!   node ── contend, withdraw, park ──► contender: an arbiter for each term ──► held, owner, ended ──► node
-//!     └─── claim, append, checkpoint ─► writer: the log on the disk itself ──► opened, durable ──────► node
+//!   node ── contend, withdraw, park ──► contender: one arbiter per term ──► held, owner, ended
+//!     └─── claim, append, checkpoint ─► writer: the log on the disk ──────► opened, durable
 //! ```
 //!
-//! The decisions are those of the core's [`custody`](quorum_core::tenancy::custody); these are the threads of one of its slots.
+//! The results go back to the node. The core's [`custody`](quorum_core::tenancy::custody) makes the
+//! decisions; this module has the threads of one of its slots.
 //!
 //! Invariants:
-//! * nobody waits here for the disk: orders are queued, and what came of them is told;
-//! * a log is claimed only under an ownership, and every write of it checks that;
-//! * a term that has ended is over for good: the next one opens the disk anew and reads the log anew.
+//! * callers never wait for the disk: orders are queued, and their results are reported later;
+//! * a log is claimed only under an ownership, which every write checks;
+//! * a term never resumes: the next one reopens the disk and reads the log again.
 
 mod contender;
 mod rehearsal;
@@ -30,39 +31,40 @@ use quorum_core::times::Times;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Which disk, and for whom.
+/// Identifies a quorum disk, and the cluster and node that use it.
 #[derive(Clone, Debug)]
 pub struct Seat {
-    /// The disk, the way its users name it.
+    /// The disk's name, as users write it.
     pub disk: String,
-    /// The bytes of it that the log has; none: all.
+    /// The byte range of the log, or `None` for the whole disk.
     pub log_bytes: Option<std::ops::Range<u64>>,
     /// The cluster's name and id: its keys and its log are named after both.
     pub cluster: (String, ClusterId),
     /// This node.
     pub node: NodeNumber,
-    /// The protocol of arbitration.
+    /// The arbitration protocol.
     pub mode: Mode,
-    /// The times in force.
+    /// The timing parameters in effect.
     pub times: Times,
-    /// The iSCSI initiator name, where the disk is reached so.
+    /// The initiator name, if the disk is accessed over iSCSI.
     pub initiator: Option<String>,
     /// The file with CHAP's names and secrets.
     pub chap_file: Option<PathBuf>,
-    /// Where the serials of the keys are kept.
+    /// The directory that stores the serial numbers of the keys.
     pub state_dir: PathBuf,
-    /// Where the locks on the nexuses are.
+    /// The directory of the nexus locks.
     pub runtime_dir: PathBuf,
 }
 
 impl Seat {
-    /// An owner that is not fed within its self-stop age stops defending: a fraction of that.
+    /// Returns how often to feed the arbiter: a fraction of the self-stop age, after which an unfed
+    /// owner stops defending.
     #[must_use]
     pub(super) fn feed_every(&self) -> Duration {
         self.times.self_stop / 5
     }
 
-    /// What the cluster's log is called.
+    /// Returns the name of the cluster's log.
     #[must_use]
     pub fn log_name(&self) -> String {
         let (name, id) = &self.cluster;
@@ -70,33 +72,34 @@ impl Seat {
     }
 }
 
-/// What the node hears of its disk.
+/// An update for the node about its quorum disk.
 #[derive(Debug)]
 pub enum Told {
-    /// The disk refuses everybody else: the log may be claimed.
+    /// The disk refuses all other nodes, so the log may be claimed.
     Held(Ownership),
-    /// Whatever the disk cannot fence may start, as far as the disk is asked.
+    /// As far as this disk is concerned, work that it cannot fence may now start.
     Owner,
-    /// This node neither has the disk nor contends for it any more.
+    /// This node no longer holds the disk or contends for it.
     Ended(Ended),
-    /// It cannot contend, and tries again by itself while it is wanted to.
+    /// The node cannot contend. It retries automatically until it withdraws.
     CannotContend(String),
-    /// The log is this node's: this is everything in it.
+    /// This node has claimed and replayed the log.
     Opened {
-        /// What its transactions have made.
+        /// The database that results from the log's transactions.
         database: Box<Database>,
-        /// The log's own number of this claim.
+        /// The number that the log assigned to this claim.
         incarnation: u64,
-        /// It has been claimed so often.
+        /// How many times the log has been claimed.
         claims: u64,
-        /// By which the claim was ordered.
+        /// The ticket of the claim request.
         ticket: u64,
     },
     /// Everything up to this transaction is durable.
     Durable(Position),
-    /// The log takes nothing more from this handle.
+    /// The log accepts no more writes from this handle.
     LogEnded(String),
-    /// The log has no room for this transaction, and takes nothing before it comes again behind a checkpoint.
+    /// The log has no room for this transaction, and accepts nothing until the transaction is
+    /// resubmitted after a checkpoint.
     LogFull(Position),
     /// A checkpoint up to this position is stored.
     Checkpointed(Position),
@@ -104,8 +107,8 @@ pub enum Told {
     WantsCheckpoint,
     /// The mark of a hand-over has been sent: the arbiter may park.
     MarkSent,
-    /// What the log says while it may be another node's.
+    /// The contents of the log, read while another node may own it.
     LogSeen(Box<Database>),
-    /// For people.
+    /// An arbitration event, for display to operators.
     Event(Event),
 }

@@ -12,17 +12,18 @@ use std::time::{Duration, Instant};
 /// The round trip is the fastest of this many small reads, since load only adds to it.
 const SAMPLES: usize = 5;
 
-/// What was measured.
+/// The measured times.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::service) struct Rehearsal {
     pub(in crate::service) round_trip: Duration,
-    /// How long the log was read.
+    /// The time spent reading the log.
     pub(in crate::service) read: Duration,
-    /// The read has ended in the time that there was.
+    /// Whether the read finished before the deadline.
     pub(in crate::service) is_complete: bool,
 }
 
-/// Returns by `until`. None if the disk cannot be read, or its round trip is not known by then.
+/// Measures the disk, and returns by `until`. Returns `None` if the disk cannot be read, or its
+/// round trip is not known by then.
 pub(in crate::service) fn rehearse(
     seat: Seat,
     copy: Database,
@@ -31,7 +32,7 @@ pub(in crate::service) fn rehearse(
     let left = move || until.saturating_duration_since(Instant::now());
     let (report, times) = channel();
     let measure = move || {
-        // A round trip above the limit of a command has to be measured, too.
+        // A round trip that exceeds the command timeout must be measurable too.
         let (_, lun) = open(&seat, Purpose::Verb, left(), left()).ok()?;
         let mut block = qlog::Aligned::zeroed(lun.reader().block_bytes() as usize);
         let mut samples = [Duration::ZERO; SAMPLES];
@@ -43,7 +44,7 @@ pub(in crate::service) fn rehearse(
         report.send(samples.into_iter().min()?).ok()?;
         lun.pace_for(seat.times.command_bound);
         let began = Instant::now();
-        // A log that is being written may not open, which takes as long.
+        // Opening may fail while the log is being written, but takes the same time.
         drop(open_log(&lun, lun.reader(), Reading::Look, &copy));
         report.send(began.elapsed()).ok()
     };

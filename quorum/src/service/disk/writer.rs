@@ -1,4 +1,5 @@
-//! Writes the log of the term on a thread of its own: what is queued while a write is under way goes into the next one.
+//! Writes the current term's log on a dedicated thread. Records queued during one write are batched
+//! into the next.
 
 use super::{Brought, Told};
 use crate::arbiter::{Ownership, Stage};
@@ -14,25 +15,25 @@ use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
-/// As many transactions go into one write at the most.
+/// Maximum number of transactions in one write.
 const BATCH_MAX: usize = 4096;
 
-/// When nothing is written for so long, the last transaction is sealed: damage to it is told from a torn write then, and
-/// whoever takes the disk next need not flush it.
+/// Idle time after which the last transaction is sealed. Damage to a sealed transaction can be
+/// distinguished from a torn write, and the next owner need not flush it.
 const SILENCE: Duration = Duration::from_millis(50);
 
 /// A log to claim.
 #[derive(Debug)]
 pub struct Claim {
-    /// By which the answer is known.
+    /// The ticket that identifies the reply.
     pub ticket: u64,
     /// The disk.
     pub lun: Lun,
-    /// The right to it.
+    /// The right to write to the disk.
     pub ownership: Ownership,
-    /// Its world-wide name, if the cluster may go from it to another one.
+    /// The disk's world-wide name, if the cluster may move from this disk to another.
     pub wwid: Option<String>,
-    /// What comes along.
+    /// The state that the node brings to this log, if any.
     pub brought: Option<Brought>,
 }
 
@@ -41,10 +42,10 @@ enum WriterOrder {
     Job(LogJob),
 }
 
-/// Takes the news of a log, with the ticket of its claim.
+/// Callback for a log's updates, with the ticket of its claim.
 type Report = Box<dyn Fn(u64, LogNews) + Send>;
 
-/// The log of the node's terms.
+/// Writes the log during each of the node's terms.
 #[derive(Debug)]
 pub struct Writer {
     orders: Sender<WriterOrder>,
@@ -63,7 +64,7 @@ impl Writer {
     /// Starts the thread.
     ///
     /// # Errors
-    /// When the OS has no thread to give.
+    /// When the thread cannot be spawned.
     pub fn start(
         log_name: String,
         times: Times,
@@ -94,7 +95,7 @@ impl Writer {
         Self::of_slot(log_name, times, node, Box::new(report))
     }
 
-    /// The same for a slot of the custody.
+    /// Like `start`, for a slot of the quorum disk manager.
     pub(in crate::service) fn of_slot(
         log_name: String,
         times: Times,
@@ -116,7 +117,7 @@ impl Writer {
         Ok(Self { orders })
     }
 
-    /// The disk is held: read the log and begin an epoch on it.
+    /// Reads the log and begins an epoch on it. The disk must be held.
     pub fn claim(&self, claim: Claim) {
         let wanted = LogClaim {
             ticket: claim.ticket,
@@ -127,7 +128,8 @@ impl Writer {
         self.claim_on(wanted, claim.lun, claim.ownership, Database::new());
     }
 
-    /// `copy` is the node's database, which saves reading a hosted log that has the same.
+    /// Like `claim`, but takes the node's replica, to avoid reading a hosted log with the same
+    /// contents.
     pub(in crate::service) fn claim_on(
         &self,
         claim: LogClaim,
@@ -142,28 +144,28 @@ impl Writer {
         self.order(WriterOrder::Job(job));
     }
 
-    /// Append these, in order; [`Told::Durable`] says how far they are durable.
+    /// Appends the records in order. [`Told::Durable`] reports how far they are durable.
     pub fn append(&self, records: Vec<Record>) {
         self.perform(LogJob::Append(records));
     }
 
-    /// Store the database as it was at this position.
+    /// Stores a checkpoint of the database as of this position.
     pub fn checkpoint(&self, upto: Position, database: Bytes) {
         self.perform(LogJob::Checkpoint(upto, database));
     }
 
-    /// Send the mark of a hand-over, behind all that was appended.
+    /// Writes the hand-over mark after all appended records.
     pub fn park(&self) {
         self.perform(LogJob::Park);
     }
 
-    /// The term is over: the handle takes nothing more.
+    /// Closes the log at the end of a term. The handle accepts no more writes.
     pub fn close(&self) {
         self.perform(LogJob::Close);
     }
 
     fn order(&self, order: WriterOrder) {
-        // Without its thread there is no service either.
+        // Sending fails only if the thread has exited, and then the service is gone too.
         let _ended = self.orders.send(order);
     }
 }
@@ -173,7 +175,7 @@ struct Work {
     times: Times,
     node: u8,
     report: Report,
-    /// That of the last claim.
+    /// The ticket of the latest claim.
     ticket: u64,
     open: Option<(TermLog<LunStorage>, Ownership)>,
 }
@@ -204,7 +206,7 @@ impl Work {
         }
     }
 
-    /// The next order; before a longer wait for it the log is sealed.
+    /// Waits for the next order, and seals the log if none arrives soon.
     fn next(&mut self, ordered: &Receiver<WriterOrder>) -> Option<WriterOrder> {
         if let Some((log, _)) = self.open.as_mut().filter(|(log, _)| log.wants_seal()) {
             match ordered.recv_timeout(SILENCE) {

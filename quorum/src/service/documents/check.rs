@@ -1,4 +1,4 @@
-//! What the nodes found when they checked themselves.
+//! The results of the nodes' self-checks.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,21 +10,21 @@ pub struct Check {
     pub cluster: String,
     /// The node that was asked.
     pub seen_by: String,
-    /// Nothing needs attention.
+    /// True if nothing needs attention.
     pub good: bool,
-    /// What was looked at.
+    /// The result of each check.
     pub findings: Vec<Finding>,
 }
 
-/// One thing that was looked at.
+/// The result of one check.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Finding {
     /// `nodes`, `disk`, `times`, `clocks`, `networks`, `versions`, `programs` or `alerts`.
     pub about: String,
-    /// It is as it should be.
+    /// Whether the check passed.
     pub good: bool,
     /// What was found.
     pub text: String,
-    /// What to do about it. A good finding that has this is a warning.
+    /// The recommended action. A good finding with a recommendation is a warning.
     pub next: Option<String>,
 }

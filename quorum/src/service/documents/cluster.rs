@@ -1,4 +1,4 @@
-//! What `qctl` prints about a cluster, as documents: text is made of the same.
+//! The documents that describe a cluster. `qctl` derives its text output from them too.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,34 +9,36 @@ use std::collections::BTreeMap;
 pub struct Status {
     /// The cluster's name.
     pub cluster: String,
-    /// Nothing is wrong.
+    /// True if there are no problems.
     pub healthy: bool,
-    /// What is wrong, in a few words each.
+    /// A short description of each problem.
     pub problems: Vec<String>,
     /// The node that was asked.
     pub seen_by: String,
-    /// How far its copy of the database is.
+    /// The position of that node's replica of the database.
     pub position: String,
     /// The owner of the quorum disk, as far as this node knows.
     pub owner: Option<String>,
-    /// What this node is: `owner`, `member`, `orphan` or `seeking`.
+    /// This node's role: `owner`, `member`, `orphan` or `seeking`.
     pub role: String,
     /// The quorum disk.
     pub disk: Disk,
-    /// All quorum disks, where the cluster has a set of them. `disk` is one of those then.
+    /// All quorum disks, if the cluster has a set. `disk` is then one of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disks: Option<DiskSet>,
     /// The nodes.
     pub nodes: Vec<Node>,
     /// The groups.
     pub groups: Vec<Group>,
-    /// Somebody works on what the cluster stands on: its groups are neither checked, restarted nor moved meanwhile.
+    /// The cluster-wide hold for maintenance of the infrastructure, during which groups are not
+    /// checked, restarted or moved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<Hold>,
 }
 
 impl Status {
-    /// The problem of a node that knows an owner, and has not had a current copy of the database since its start.
+    /// The problem reported by a node that knows an owner, but whose replica has not been current
+    /// since the service started.
     pub(crate) const BEHIND: &str =
         "this machine has not caught up with the cluster yet, and may show an earlier state";
 
@@ -47,34 +49,34 @@ impl Status {
     }
 }
 
-/// All groups are held.
+/// A hold on all groups.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Hold {
-    /// Until then, in UTC.
+    /// When the hold expires, in UTC.
     pub until: String,
-    /// So long is left of it.
+    /// The remaining time, in milliseconds.
     pub left_ms: u64,
 }
 
 /// The quorum disk.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Disk {
-    /// How this node names it.
+    /// The disk's name on this node.
     pub name: String,
-    /// Its world-wide name.
+    /// The disk's world-wide name.
     pub wwid: String,
-    /// The age of the last proof of ownership, where this node is the owner.
+    /// The age of the last proof of ownership, if this node is the owner.
     pub proof_age_ms: Option<u64>,
 }
 
 /// A set of quorum disks, of which a majority decides.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DiskSet {
-    /// How many are a majority.
+    /// The number of disks that form a majority.
     pub needed: usize,
-    /// How many more may fail.
+    /// How many more disks may fail.
     pub may_fail: usize,
-    /// The set is being changed.
+    /// Whether the set is being changed.
     pub changing: bool,
     /// The disks, with the spares and those that are being added.
     pub list: Vec<SetDisk>,
@@ -83,44 +85,48 @@ pub struct DiskSet {
 /// One disk of a set.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct SetDisk {
-    /// Its name on the node that added it.
+    /// The disk's name on the node that added it.
     pub disk: String,
-    /// Its world-wide name.
+    /// The disk's world-wide name.
     pub wwid: String,
     /// `current`, `catching-up`, `not-responding` or `spare`, as the owner has last reported it.
-    /// Without an owner: `unknown`, or `not-responding` for a hosted disk that this node cannot reach.
+    /// Without an owner: `unknown`, or `not-responding` for a hosted disk that this node cannot
+    /// reach.
     pub state: String,
-    /// It has a vote.
+    /// Whether the disk has a vote.
     pub counts: bool,
-    /// It has one when every change that was asked for is made.
+    /// Whether the disk will have a vote once all requested changes are complete.
     pub wanted: bool,
-    /// It stands by.
+    /// Whether the disk is a spare.
     pub spare: bool,
 }
 
 /// A node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Node {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its number.
+    /// The node's number.
     pub number: u8,
-    /// `online`, `paused` or `offline`; `unknown` on a machine that hears nobody, since no network leads to it.
+    /// `online`, `paused` or `offline`; `unknown` if the responding machine is cut off from all
+    /// networks and reaches no other node.
     pub state: String,
-    /// It owns the quorum disk.
+    /// Whether the node owns the quorum disk.
     pub owner: bool,
-    /// It is about to leave.
+    /// Whether the node is about to leave.
     pub leaving: bool,
-    /// The groups that run there.
+    /// The groups that run on the node.
     pub groups: Vec<String>,
-    /// For so long it has been as it is.
+    /// How long the node has been in this state, in milliseconds.
     pub for_ms: u64,
-    /// Where it is reached.
+    /// The node's addresses.
     pub addresses: Vec<String>,
-    /// It was lost so often of late that it gets a group only when no other can.
+    /// Whether the node has been lost repeatedly in the recent past, and so gets a group only if no
+    /// other node can run it.
     #[serde(default)]
     pub avoided: bool,
-    /// What it has for groups, and what they take; only in a cluster in which a group has memory or processors.
+    /// The node's capacity and its use by groups. Present only if some group in the cluster
+    /// specifies memory or processors.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub room: Option<Room>,
 }
@@ -129,124 +135,127 @@ pub struct Node {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Room {
-    /// What groups may take, in MiB; 0 if that is not known.
+    /// The memory available to groups, in MiB; 0 if unknown.
     pub memory_mib: u64,
-    /// What they take.
+    /// The memory allocated to groups, in MiB.
     pub memory_taken_mib: u64,
-    /// The processors that groups may take; 0 if that is not known.
+    /// The number of processors available to groups; 0 if unknown.
     pub processors: u64,
-    /// What they take.
+    /// The number of processors allocated to groups.
     pub processors_taken: u64,
 }
 
 /// A group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Group {
-    /// Its name.
+    /// The group's name.
     pub name: String,
     /// `online`, `starting`, `stopping`, `stopped`, `failed` or `waiting`.
     pub state: String,
-    /// The node that is named for it.
+    /// The node that the group is assigned to.
     pub node: Option<String>,
-    /// It is to run.
+    /// Whether the group should run.
     pub wanted: bool,
-    /// Somebody has said "hands off".
+    /// Whether an operator has put the group on hold.
     pub held: bool,
-    /// How it stands, in words that go behind its name.
+    /// The group's state, as a phrase that follows its name.
     pub why: String,
-    /// Where it goes if its node fails; none when it has nowhere to go.
+    /// The node that the group would fail over to, if there is one.
     pub next: Option<String>,
-    /// What keeps each other node from it.
+    /// For each other node, the reason why it cannot run the group.
     pub obstacles: BTreeMap<String, String>,
-    /// Its resources, each with its state.
+    /// The group's resources, each with its state.
     pub resources: BTreeMap<String, Resource>,
 }
 
 /// A resource.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Resource {
-    /// Its type.
+    /// The resource's type.
     pub kind: String,
-    /// How it is, in a word.
+    /// The resource's state, as one word.
     pub state: String,
-    /// Why, when it has failed; else what it has said last of how far it is.
+    /// The cause if the resource has failed; otherwise its latest progress message.
     pub why: Option<String>,
-    /// What its type wants to know.
+    /// The type-specific parameters.
     pub parameters: BTreeMap<String, String>,
 }
 
 /// A network.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Network {
-    /// Its name.
+    /// The network's name.
     pub name: String,
-    /// Its addresses, such as `10.0.0.0/24`.
+    /// The network's prefix, such as `10.0.0.0/24`.
     pub prefix: String,
     /// `clients`, `cluster`, `both` or `nothing`.
     #[serde(rename = "for")]
     pub purpose: String,
-    /// `up`, `partitioned`, `down`, or `unknown` when no node is there.
+    /// `up`, `partitioned`, `down`, or `unknown` if no node is on the network.
     pub state: String,
-    /// How each node stands there.
+    /// Each node's state on the network.
     pub nodes: BTreeMap<String, Interface>,
 }
 
-/// How a node stands in a network.
+/// A node's state on a network.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Interface {
-    /// `up`; `failed`: its interface does not work; `unreachable`: it hears no other node there; `absent`: it has no address
-    /// there; `unknown`: the node is offline.
+    /// `up`; `failed`: the node's interface does not work; `unreachable`: the node reaches no other
+    /// node on this network; `absent`: the node has no address on it; `unknown`: the node is
+    /// offline.
     pub state: String,
     /// The interface.
     pub interface: Option<String>,
-    /// The node's own address there.
+    /// The node's own address on the network.
     pub address: Option<String>,
     /// Why the interface has failed.
     pub why: Option<String>,
-    /// The nodes that it does not hear there.
+    /// The nodes that are unreachable from this node on the network.
     pub silent: Vec<String>,
 }
 
-/// What came of a change.
+/// The result of a change.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Changed {
-    /// Something had to change.
+    /// Whether anything had to change.
     pub changed: bool,
-    /// The record that did it.
+    /// The position of the record that made the change.
     pub position: String,
-    /// Nobody answers with anything older any more.
+    /// True once no node replies with an older state.
     pub everywhere: bool,
-    /// What has come of it, for a group or a node.
+    /// The outcome for the affected group or node.
     pub result: Option<String>,
-    /// What else has changed for people.
+    /// Notes for the operator on what else has changed.
     #[serde(default)]
     pub remarks: Vec<String>,
 }
 
-/// What would happen.
+/// The predicted effect of a failure or change.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Plan {
-    /// What is asked about.
+    /// The scenario that was evaluated.
     pub what: String,
-    /// The groups that would not stay as they are.
+    /// The groups that would be affected.
     pub groups: Vec<Fate>,
-    /// The other nodes have room for every group of the one that fails; only in a cluster in which a group has memory or processors.
+    /// Whether the other nodes have capacity for every group of the failing node. Present only if
+    /// some group in the cluster specifies memory or processors.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub absorbed: Option<bool>,
 }
 
-/// What would become of a group.
+/// The predicted outcome for one group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Fate {
     /// The group.
     pub group: String,
-    /// Where it runs now.
+    /// The node that runs the group now.
     pub from: Option<String>,
-    /// Where it would run.
+    /// The node that would run the group.
     pub to: Option<String>,
-    /// Why it would not.
+    /// Why the group would not run.
     pub why: Option<String>,
-    /// About so long after the failure it starts there: its lease on the lost node has to end first. None where no node is lost.
+    /// The approximate time from the failure until the group starts on its new node, in
+    /// milliseconds. The lost node's lease must expire first. Null if no node is lost.
     #[serde(default)]
     pub after_ms: Option<u64>,
 }

@@ -4,22 +4,23 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-/// One event, as it is kept and printed.
+/// One event, as it is stored and printed.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Event {
-    /// Its place in this node's journal.
+    /// The event's sequence number in this node's journal.
     pub number: u64,
-    /// When, by this node's wall clock: RFC 3339 in UTC with milliseconds. Such texts sort like their times.
+    /// The time by this node's wall clock: RFC 3339 in UTC with milliseconds. These strings sort
+    /// chronologically.
     pub time: String,
-    /// What kind of event, for programs: `node-lost`.
+    /// The machine-readable kind of event, such as `node-lost`.
     pub kind: String,
-    /// What it is about: names of nodes, groups, resources and networks.
+    /// The names of the nodes, groups, resources and networks that the event concerns.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub of: Vec<String>,
-    /// What has happened, for people.
+    /// A human-readable description.
     pub text: String,
-    /// Figures and causes, by kind.
+    /// Measurements and causes, depending on the kind.
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     pub details: Map<String, Value>,
 }

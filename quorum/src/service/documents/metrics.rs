@@ -1,10 +1,10 @@
-//! A node's figures for a monitoring system.
+//! A node's metrics for a monitoring system.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A node's figures. Spans are in seconds.
+/// A node's metrics. Durations are in seconds.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Metrics {
@@ -12,9 +12,9 @@ pub struct Metrics {
     pub cluster: String,
     /// This node's name.
     pub node: String,
-    /// This node knows an owner of the quorum disk.
+    /// Whether this node knows an owner of the quorum disk.
     pub quorate: bool,
-    /// This node is the owner.
+    /// Whether this node is the owner.
     pub owner: bool,
     /// How many nodes are `online`, `paused`, `offline` or `unknown`.
     pub nodes: BTreeMap<String, u64>,
@@ -24,7 +24,7 @@ pub struct Metrics {
     pub proof_age: Option<f64>,
     /// How long the disk took for the last clean round, on the owner.
     pub disk_round: Option<f64>,
-    /// What is left until this node stops what it runs, unless its right to run it is renewed.
+    /// The time left until this node stops its groups, unless its lease is renewed.
     pub headroom: Option<f64>,
     /// The copies of replicated groups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

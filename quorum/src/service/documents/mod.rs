@@ -1,4 +1,4 @@
-//! What the service answers with: plain data, shared by the service and its clients.
+//! The service's response types: plain data, shared by the service and its clients.
 
 mod check;
 mod cluster;

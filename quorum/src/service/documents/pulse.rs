@@ -1,18 +1,19 @@
-//! The small answer that a page polls.
+//! The small response that the console page polls for.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Whether anything has changed, and how the machines are.
+/// A change indicator, and the state of each machine.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Pulse {
-    /// The node that answers.
+    /// The responding node.
     pub seen_by: String,
-    /// Its wall clock, written as events have it.
+    /// That node's wall-clock time, in the same format as in events.
     pub time: String,
-    /// An opaque text that changes when the database, the membership, a report of a node or the events change.
+    /// An opaque text that changes when the database, the membership, a report of a node or the
+    /// events change.
     pub stamp: String,
     /// The number of this node's last event.
     pub last_event: u64,
@@ -23,17 +24,18 @@ pub struct Pulse {
     pub version_notes: Vec<super::VersionNote>,
 }
 
-/// A machine, as far as the status does not describe it.
+/// Details of a machine that the status does not include.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Machine {
-    /// The node that answers hears it now.
+    /// Whether the machine is reachable from the responding node.
     pub heard: bool,
-    /// How long it has been silent; none while it is heard, and when this start of the service has never heard it.
+    /// How long the machine has been unreachable. Null while it is reachable, or if it has not been
+    /// reachable since the service started.
     pub silent_ms: Option<u64>,
-    /// The version of its program, once it has reported that.
+    /// The machine's program version, once reported.
     pub version: Option<String>,
-    /// Its memory, while it is heard.
+    /// The machine's memory, while the machine is reachable.
     pub memory: Option<Memory>,
 }
 
@@ -41,8 +43,8 @@ pub struct Machine {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Memory {
-    /// All of it.
+    /// Total memory.
     pub total_bytes: u64,
-    /// What programs can still get without swapping.
+    /// Memory that programs can still allocate without swapping.
     pub available_bytes: u64,
 }

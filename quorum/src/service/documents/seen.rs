@@ -4,21 +4,21 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What a watcher is told.
+/// An update that is sent to a watcher.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Seen {
-    /// The change. Whoever was cut off goes on behind it.
+    /// The position of the change. A disconnected watcher resumes after it.
     pub position: String,
-    /// This is all that stands there, and what was told before is void.
+    /// Whether this update is a complete snapshot that replaces all earlier updates.
     pub anew: bool,
     /// The keys that were set, with their values.
     pub set: BTreeMap<String, String>,
     /// The keys that were deleted, with everything below them.
     pub deleted: Vec<String>,
-    /// When, by the clock of the owner; none for what stood there already.
+    /// The time of the change by the owner's clock; null for values that already existed.
     pub time: Option<String>,
-    /// Who has changed it.
+    /// The author of the change.
     pub who: Option<String>,
-    /// Why.
+    /// The reason for the change.
     pub reason: Option<String>,
 }

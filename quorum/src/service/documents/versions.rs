@@ -11,7 +11,7 @@ pub struct Versions {
     pub level: u32,
     /// The level of the answering node's program, to which `cluster upgrade` raises the cluster.
     pub newest_level: u32,
-    /// The machines run different programs.
+    /// Whether the machines run different programs.
     pub mixed: bool,
     /// Every machine has the newest level, and the cluster does not use it yet.
     pub upgrade_pending: bool,
@@ -27,17 +27,17 @@ pub struct Versions {
 pub struct MachineVersion {
     /// The machine's name.
     pub name: String,
-    /// It is a witness, not a node.
+    /// Whether the machine is a witness rather than a node.
     pub is_witness: bool,
-    /// The answering node is in contact with it.
+    /// Whether the machine is reachable from the responding node.
     pub reachable: bool,
-    /// The protocol level of its program; none if it has not been heard.
+    /// The protocol level of the machine's program; null if the machine has not been reached.
     pub level: Option<u32>,
-    /// Its version. Programs of level 1 report none.
+    /// The program's version. Programs of level 1 do not report one.
     pub version: Option<String>,
-    /// The commit that its program was built from, if that is known.
+    /// The commit that the program was built from, if known.
     pub commit: Option<String>,
-    /// The groups on it that still run under the monitor of a previously installed program.
+    /// The machine's groups that still run under the monitor of a previously installed program.
     pub old_monitor_groups: Vec<String>,
 }
 

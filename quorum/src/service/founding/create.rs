@@ -27,10 +27,11 @@ pub struct Founding {
 }
 
 impl Founding {
-    /// Checks the settings, draws the cluster's id, and creates this node's key if it has none.
+    /// Validates the settings, generates the cluster's id, and creates this node's key if it has
+    /// none.
     ///
     /// # Errors
-    /// When the machine is a node already, a name is not acceptable, or the key cannot be created.
+    /// When the machine is already a node, a name is invalid, or the key cannot be created.
     pub fn new(
         places: &Places,
         name: &str,
@@ -65,13 +66,13 @@ impl Founding {
         Self { level, ..self }
     }
 
-    /// What [`prepare_disk`](super::prepare_disk) writes into the log.
+    /// Returns the label that [`prepare_disk`](super::prepare_disk) writes into the log.
     #[must_use]
     pub const fn label(&self) -> &LogLabel {
         &self.label
     }
 
-    /// Writes the log to a quorum disk that this node hosts in its state folder.
+    /// Writes the log to a quorum disk that this node hosts in its state directory.
     ///
     /// # Errors
     /// With SCSI-2, which allows only one disk, or when the file cannot be written.

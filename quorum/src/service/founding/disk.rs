@@ -14,13 +14,13 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// The size of a cluster's log on a disk that is larger.
+/// The size of a cluster's log, unless the disk is smaller.
 const LOG_BYTES: u64 = 64 * 1024 * 1024;
 
 /// The time limit for each command.
 const BOUND: Duration = Duration::from_secs(5);
 
-/// Whose log it is. A node refuses a log with another label.
+/// Identifies the cluster that a log belongs to. A node refuses a log with another label.
 #[derive(Clone, Debug)]
 pub struct LogLabel {
     /// The cluster's name.
@@ -39,29 +39,30 @@ pub struct LogOnDisk {
     pub disk: String,
     /// The disk's world-wide name, or else its name.
     pub wwid: String,
-    /// The byte range of the log; none if it fills the disk.
+    /// The byte range of the log, or `None` if it fills the disk.
     pub bytes: Option<(u64, u64)>,
 }
 
-/// What may be destroyed. With anything but `Nothing`, the caller has made sure that no machine uses the disk.
+/// What may be destroyed. With anything but `Nothing`, the caller has made sure that no machine
+/// uses the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Overwrite {
     /// The disk must be blank at both ends, unused on this host, and without registered keys.
     Nothing,
     /// The log and the partition table. Files in the partition after the log stay.
     Log,
-    /// All that is on the disk.
+    /// The entire contents of the disk.
     Everything,
 }
 
-/// Why a disk has no new log.
+/// Why a disk could not be prepared.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DiskError {
-    /// [`Overwrite::Nothing`], and this was found. Nothing was written.
+    /// The signs of use that were found under [`Overwrite::Nothing`]. Nothing was written.
     #[error("the disk is not blank and unused: {}", .0.join("; "))]
     InUse(Vec<String>),
-    /// It cannot be read or written, or is too small.
+    /// The disk cannot be read or written, or is too small.
     #[error("{0}")]
     Unusable(String),
     /// Writing the log failed; the disk may be partly overwritten.
@@ -113,7 +114,8 @@ pub fn prepare_disk(
         progress(done, format.region_bytes);
     })?;
     if layout.is_some() && disk.name.starts_with("/dev/") {
-        // This makes the partition visible to `lsblk`. A mount looks for it again, so a failure does not matter.
+        // This makes the partition visible to `lsblk`. A mount looks for it again, so a failure
+        // does not matter.
         let _not_seen_yet = partitions::rest_of(Path::new(&disk.name));
     }
     Ok(LogOnDisk {
@@ -127,7 +129,7 @@ fn unusable(why: impl Display) -> DiskError {
     DiskError::Unusable(why.to_string())
 }
 
-/// Everything that suggests that the disk belongs to somebody. An unreadable reservation state counts too.
+/// Returns all signs that the disk is in use. An unreadable reservation state counts as one.
 fn signs_of_use(disk: &mut Disk, unit: &dyn Storage) -> io::Result<Vec<String>> {
     let usages = disk.usages.iter();
     let mut found: Vec<String> = usages
@@ -156,7 +158,8 @@ fn signs_of_use(disk: &mut Disk, unit: &dyn Storage) -> io::Result<Vec<String>> 
     Ok(contents.map(|what| format!("it holds {what}")).collect())
 }
 
-/// Partitions the disk. The second partition is emptied by zeroing both of its ends, where signatures are.
+/// Partitions the disk. The second partition is emptied by zeroing both of its ends, where
+/// signatures are.
 fn write_table(unit: &dyn Storage, layout: &Layout, overwrite: Overwrite) -> io::Result<()> {
     if overwrite != Overwrite::Log {
         let zeros = vec![0; content::WINDOW_BYTES];

@@ -6,7 +6,7 @@ use crate::service::identity::Identity;
 use crate::service::node::Places;
 use std::net::SocketAddr;
 
-/// Writes an empty log to this node's own file, in place of whatever that held.
+/// Writes an empty log to this node's own disk file, replacing its contents.
 pub(super) fn prepare(
     places: &Places,
     label: &LogLabel,

@@ -8,8 +8,9 @@ use crate::service::node::{Admission, JoinRequest, Places, RejoinRequest, Seat};
 use crate::service::version::WithBuild;
 use std::time::Duration;
 
-/// Makes this machine a node of the cluster that issued the token. `disk` is this host's name for the quorum disk, if
-/// that differs from the inviting node's. The service fetches the database from the others when it starts.
+/// Makes this machine a node of the cluster that issued the token. `disk` is this host's name for
+/// the quorum disk, if that differs from the inviting node's. The service fetches the database from
+/// the others when it starts.
 ///
 /// # Errors
 /// When the machine is a node already, is not admitted within the time, or cannot write its files.
@@ -28,9 +29,11 @@ pub fn join(
     Ok(seat)
 }
 
-/// Asks the cluster to admit this machine. It creates the node's key if there is none, and writes nothing else.
+/// Asks the cluster to admit this machine. It creates the node's key if there is none, and writes
+/// nothing else.
 ///
-/// A machine whose seat no longer works passes it as `former`: then only the same cluster admits it.
+/// A machine whose seat no longer works passes it as `former`: then only the same cluster admits
+/// it.
 ///
 /// # Errors
 /// When the key cannot be created, or the machine is not admitted within the time.

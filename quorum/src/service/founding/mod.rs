@@ -1,21 +1,23 @@
-//! How a machine becomes a node: it founds a cluster, joins one, or recovers its own after the log was lost.
+//! How a machine becomes a node: it founds a cluster, joins one, or recovers its own after the log
+//! was lost.
 //!
-//! | to | call |
-//! |---|---|
-//! | found | [`Founding::new`], [`prepare_disk`], [`Founding::finish`] |
-//! | join | [`join`]; or [`request_admission`] and [`LocalNode::seat`], to inspect the answer first |
-//! | recover | [`Recovery::new`], [`prepare_disk`], [`Recovery::finish`] |
+//! * To found a cluster, call [`Founding::new`], [`prepare_disk`] and [`Founding::finish`].
+//! * To join one, call [`join`], or [`request_admission`] and [`LocalNode::seat`] to inspect the
+//!   reply first.
+//! * To recover one, call [`Recovery::new`], [`prepare_disk`] and [`Recovery::finish`].
 //!
-//! A cluster without shared storage calls [`Founding::prepare_own_disk`] or [`Recovery::prepare_own_disk`] in place of
-//! [`prepare_disk`].
+//! A cluster without shared storage calls [`Founding::prepare_own_disk`] or
+//! [`Recovery::prepare_own_disk`] in place of [`prepare_disk`].
 //!
-//! Each leaves a key and a [`Seat`] in the node's [`Places`], and [`Service::open`](super::node::Service::open) starts
-//! from those. Nothing here starts a service or asks a person.
+//! Each procedure leaves a key and a [`Seat`] in the node's [`Places`], from which
+//! [`Service::open`](super::node::Service::open) starts. This module neither starts a service nor
+//! prompts the user.
 //!
 //! Invariants:
 //! * a request that cannot succeed is refused before the disk is touched;
-//! * the disk gets an *empty* log. The first transactions go into this node's copy of the database, and the first
-//!   owner writes them to the log, the same way as it restores anything else that a log is missing;
+//! * the disk gets an *empty* log. The first transactions go into this node's replica of the
+//!   database, and the first owner writes them to the log, just as it restores anything else that a
+//!   log is missing;
 //! * the seat is written last, so a machine that fails earlier is not a node.
 
 mod create;
@@ -40,22 +42,23 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// This machine, as the node that it is to become.
+/// The settings with which this machine becomes a node.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct LocalNode {
-    /// Its name in the cluster.
+    /// The node's name in the cluster.
     pub name: String,
-    /// Where the other nodes reach it: one address for each network. It also uses the next higher port of each.
+    /// The addresses at which other nodes reach this node, one for each network. The next higher
+    /// port of each is used too.
     pub listen: Vec<SocketAddr>,
-    /// Its iSCSI initiator name, for an `iscsi://` disk.
+    /// The iSCSI initiator name, for an `iscsi://` disk.
     pub initiator: Option<String>,
-    /// The file with its CHAP names and secrets, for an `iscsi://` disk.
+    /// The file with the CHAP names and secrets, for an `iscsi://` disk.
     pub chap_file: Option<PathBuf>,
 }
 
 impl LocalNode {
-    /// A node that needs no iSCSI credentials.
+    /// Creates the settings of a node that needs no iSCSI credentials.
     #[must_use]
     pub const fn new(name: String, listen: Vec<SocketAddr>) -> Self {
         Self {
@@ -66,8 +69,8 @@ impl LocalNode {
         }
     }
 
-    /// Its seat in the cluster that has admitted it. `disk` is this host's name for the quorum disk, if that differs
-    /// from the name in the admission.
+    /// Returns the node's seat in the cluster that has admitted it. `disk` is this host's name for
+    /// the quorum disk, if that differs from the name in the admission.
     #[must_use]
     pub fn seat(&self, admission: Admission, disk: Option<String>) -> Seat {
         Seat {
@@ -94,30 +97,30 @@ impl LocalNode {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FoundingError {
-    /// It is a node of the cluster with this name, and has to leave that one first.
+    /// The machine is already a node of the named cluster, and must leave it first.
     #[error("this machine belongs to the cluster {0} already")]
     AlreadyNode(String),
-    /// A name or an address is not acceptable.
+    /// A name or an address is invalid.
     #[error("{0}")]
     Invalid(String),
     /// The node's key cannot be read or created.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// A file in the state folder cannot be read or written.
+    /// A file in the state directory cannot be read or written.
     #[error("{}: {source}", folder.display())]
     State {
-        /// The state folder.
+        /// The state directory.
         folder: PathBuf,
-        /// What the operating system reported.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The operating system has no random numbers.
+    /// The operating system cannot provide random numbers.
     #[error(transparent)]
     Random(io::Error),
-    /// The cluster did not admit this machine, or did not answer.
+    /// The cluster did not admit this machine, or did not reply.
     #[error(transparent)]
     NotAdmitted(#[from] JoinError),
-    /// The cluster's answer to a join cannot be used.
+    /// The cluster's reply to the join request is invalid.
     #[error("the cluster's answer: {0}")]
     BadAnswer(String),
     /// Only a node can recover its cluster.
@@ -126,15 +129,16 @@ pub enum FoundingError {
     /// A recovery needs the service stopped on every node.
     #[error("the service of this machine runs, and a running cluster needs no recovery")]
     ServiceRuns,
-    /// The copy of the database to recover from is missing, damaged or another cluster's.
+    /// The replica to recover from is missing, damaged or belongs to another cluster.
     #[error("{0}")]
     UnusableCopy(String),
-    /// A log from this copy would never get an owner, because the recovering node is no node in it.
+    /// The replica does not list the recovering machine as a node, so a log created from it would
+    /// never get an owner.
     #[error(
         "this machine is no node in this copy of the database: it was evicted, or joined later"
     )]
     NotInCopy,
-    /// The copy does not fit into the first transactions of a log.
+    /// The replica does not fit into the first transactions of a log.
     #[error("this copy of the database is too large for the beginning of a log")]
     CopyTooLarge,
 }
@@ -148,14 +152,15 @@ impl FoundingError {
     }
 }
 
-/// A machine has one seat: overwriting it would cut the machine off from its cluster.
+/// Fails if this machine is already a node. A machine has one seat, and overwriting it would cut
+/// the machine off from its cluster.
 fn refuse_node(places: &Places) -> Result<(), FoundingError> {
     let seat = Seat::read(&places.state).map_err(FoundingError::state(places))?;
     seat.map_or(Ok(()), |seat| Err(FoundingError::AlreadyNode(seat.name)))
 }
 
-/// Replaces this node's copy of the database with these transactions, and then writes the seat. The old copy is set
-/// aside, not deleted.
+/// Replaces this node's replica with these transactions, and then writes the seat. The old replica
+/// is set aside, not deleted.
 fn begin_history(places: &Places, transactions: &[Transaction], seat: &Seat) -> io::Result<()> {
     let (mut store, _, _) = Store::open(&places.state, seat.id())?;
     store.set_aside("a new log begins")?;

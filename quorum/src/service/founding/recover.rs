@@ -1,7 +1,7 @@
-//! Recovering a cluster whose log is lost: a new log begins from one copy of the database.
+//! Recovering a cluster whose log is lost, by starting a new log from one replica of the database.
 //!
-//! The new log starts with an epoch above every epoch in the copy. The other nodes therefore see that their own copies
-//! belong to another history, set them aside, and take this one.
+//! The new log starts with an epoch above every epoch in that replica. The other nodes therefore
+//! see that their own replicas belong to another history, set them aside, and adopt the new one.
 
 use super::{FoundingError, LogLabel, LogOnDisk, begin_history, now_ms};
 use crate::service::admin::AdminClient;
@@ -15,16 +15,17 @@ use quorum_core::views::{Cluster, DiskPlace};
 use std::path::Path;
 use std::time::Duration;
 
-/// A node's copy keeps this many bytes of transactions after an empty start, and the log gets them from there.
+/// How many bytes of transactions an initially empty replica retains. The new log is filled from
+/// these transactions.
 const BYTES_MAX: usize = 900 * 1024;
 
-/// A running service answers within this time.
+/// Timeout for the request that detects a running service.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
-/// A recovery whose copy has been read and checked, and that has changed nothing yet.
+/// A prepared recovery: the replica has been read and validated, but nothing has been changed yet.
 ///
-/// **The caller must know that the service is stopped on every other node.** Nothing can check that, and a node that
-/// still runs would run the same groups a second time.
+/// **The caller must know that the service is stopped on every other node.** Nothing can check
+/// that, and a node that still runs would run the same groups a second time.
 #[derive(Debug)]
 pub struct Recovery {
     places: Places,
@@ -37,10 +38,12 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    /// Reads the copy to recover from: the file `database` of any node, or else this node's own.
+    /// Reads the replica to recover from: the `database` file of any node, by default this node's
+    /// own.
     ///
     /// # Errors
-    /// When this machine is not a node or none in the copy, its service runs, or the copy is unusable or too large.
+    /// When this machine is not a node, is not listed in the replica, or is running its service, or
+    /// when the replica is unusable or too large.
     pub fn new(places: &Places, from: Option<&Path>) -> Result<Self, FoundingError> {
         let service = AdminClient::new(&places.socket());
         if service.ask(&GetStatus {}, ANSWER_MAX).is_ok() {
@@ -81,27 +84,31 @@ impl Recovery {
         })
     }
 
-    /// The last transaction in the copy. Later changes that only other nodes have are lost.
+    /// Returns the position of the replica's last transaction. Later changes that only other nodes
+    /// have are lost.
     #[must_use]
     pub const fn position(&self) -> Position {
         self.position
     }
 
-    /// Whether the files that travel with resources are left out to make the copy fit. They are stored again while
-    /// their resources run, so each group should first start on the node where it last ran.
+    /// Returns whether the files that travel with resources are omitted to make the replica fit.
+    /// They are stored again while their resources run, so each group should first start on the
+    /// node where it last ran.
     #[must_use]
     pub const fn omits_files(&self) -> bool {
         self.omits_files
     }
 
-    /// Whether the cluster has a set of quorum disks. Then every node that is on must have agreed to
-    /// [`GiveUpDisks`](crate::service::requests::GiveUpDisks) before the new log is written.
+    /// Returns whether the cluster has a set of quorum disks. If so, every node that is powered on
+    /// must have agreed to [`GiveUpDisks`](crate::service::requests::GiveUpDisks) before the new
+    /// log is written.
     #[must_use]
     pub fn has_set(&self) -> bool {
         self.copy.views().cluster.disks.is_some()
     }
 
-    /// The nodes in the copy. Each must have agreed or be off, if the cluster [has a set](Self::has_set).
+    /// Returns the nodes listed in the replica. If the cluster [has a set](Self::has_set), each
+    /// must have agreed or be powered off.
     pub fn nodes(&self) -> impl Iterator<Item = &str> {
         let nodes = self.copy.views().nodes.values();
         nodes
@@ -119,13 +126,13 @@ impl Recovery {
         moved_to.map_or_else(|| self.seat.disk.clone(), |place| place.name)
     }
 
-    /// What [`prepare_disk`](super::prepare_disk) writes into the new log.
+    /// Returns the label that [`prepare_disk`](super::prepare_disk) writes into the new log.
     #[must_use]
     pub const fn label(&self) -> &LogLabel {
         &self.label
     }
 
-    /// Writes the new log to the quorum disk that this node hosts, in place of what that holds.
+    /// Writes the new log to the quorum disk that this node hosts, replacing its contents.
     ///
     /// # Errors
     /// When the file cannot be written.
@@ -134,9 +141,9 @@ impl Recovery {
         super::hosted::prepare(&self.places, &self.label, name, listen)
     }
 
-    /// Makes the new log this node's. Start the service next, and send it
-    /// [`ReturnToCluster`](crate::service::requests::ReturnToCluster) with `alone`, so that it does not wait for a
-    /// network link to nodes that are stopped.
+    /// Switches this node to the new log. Start the service next, and send it
+    /// [`ReturnToCluster`](crate::service::requests::ReturnToCluster) with `alone`, so that it does
+    /// not wait for a network link to nodes that are stopped.
     ///
     /// # Errors
     /// When the node's files cannot be written.

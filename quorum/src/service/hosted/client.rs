@@ -22,10 +22,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
-/// The nodes that run in this process. A disk is opened from a seat, which has no key.
+/// The nodes that run in this process. The registry is needed because a disk is opened from a seat,
+/// which does not contain the node's key.
 static CALLERS: Mutex<Vec<Weak<Caller>>> = Mutex::new(Vec::new());
 
-/// A node as the user of hosted disks.
+/// A node in its role as a client of hosted disks.
 pub(in crate::service) struct Caller {
     cluster: ClusterId,
     node: NodeNumber,
@@ -37,11 +38,11 @@ pub(in crate::service) struct Caller {
 /// What a node remembers about one host.
 #[derive(Default)]
 struct Known {
-    /// From the database; empty while it does not list the host.
+    /// The host's addresses from the database; empty until the database lists the host.
     addresses: Vec<SocketAddr>,
     /// The index of the address to try first.
     first: usize,
-    /// The highest change count of its disk.
+    /// The highest change count seen on the host's disk.
     seen: u64,
 }
 
@@ -58,7 +59,7 @@ impl Known {
 }
 
 impl Caller {
-    /// From now on, and while the result lives, [`open`] works for this node.
+    /// Registers a node, so that [`open`] works for it until the result is dropped.
     pub(in crate::service) fn register(
         cluster: ClusterId,
         node: NodeNumber,
@@ -78,7 +79,8 @@ impl Caller {
         caller
     }
 
-    /// The host of this disk is at these addresses now, whatever older names of the disk say.
+    /// Records the current addresses of the disk's host, which override those in older names of the
+    /// disk.
     pub(in crate::service) fn locate(&self, disk: &DiskName) {
         let mut hosts = lock(&self.hosts);
         let known = hosts.entry(disk.fingerprint).or_default();
@@ -99,7 +101,7 @@ impl Caller {
         hosts.entry(name.fingerprint).or_default().in_order(name)
     }
 
-    /// This address has failed, so the next connection begins with another.
+    /// Records that this address has failed, so that the next connection tries another first.
     pub(super) fn avoid(&self, name: &DiskName, address: SocketAddr) {
         let mut hosts = lock(&self.hosts);
         let known = hosts.entry(name.fingerprint).or_default();
@@ -108,7 +110,7 @@ impl Caller {
         }
     }
 
-    /// This address works, so the next connection begins with it.
+    /// Records that this address works, so that the next connection tries it first.
     pub(super) fn prefer(&self, name: &DiskName, address: SocketAddr) {
         let mut hosts = lock(&self.hosts);
         let known = hosts.entry(name.fingerprint).or_default();
@@ -197,7 +199,7 @@ pub(in crate::service) fn open(
     })
 }
 
-/// Why a request has failed, without the words about commands.
+/// Returns the cause of a failed request, without the wording that is specific to SCSI commands.
 pub(super) fn reason(why: DeviceError) -> String {
     match why {
         DeviceError::NotSent(Unsent::NoPath(why)) | DeviceError::Transport(why) => why,
@@ -206,7 +208,7 @@ pub(super) fn reason(why: DeviceError) -> String {
     }
 }
 
-/// One of the handles of an open disk. All are the same nexus.
+/// One handle of an open disk. All handles share one nexus.
 struct Handle {
     link: Link,
     /// How many barriers the handles of this open disk have begun.
@@ -215,14 +217,16 @@ struct Handle {
 
 impl Handle {
     fn ask(&mut self, request: &Request, bound: Duration) -> Result<Done, DeviceError> {
-        // It ends a little before the caller's own timer, so that the handle is free for the next command.
+        // Time out slightly before the caller does, so that the handle is free for the next
+        // command.
         let until = Instant::now() + (bound - bound / 16);
         let barriers = self.barriers.load(Ordering::Acquire);
         loop {
             if let Some(done) = self.link.ask(request, until)? {
                 return Ok(done);
             }
-            // A barrier of its own sender is meant to end this very command.
+            // Do not resend after a barrier from this same sender: it was meant to abort this
+            // command.
             if self.barriers.load(Ordering::Acquire) != barriers || Instant::now() >= until {
                 let why = "a reset or a preemption has aborted it".to_owned();
                 return Err(DeviceError::NotSent(Unsent::NoPath(why)));
@@ -262,7 +266,7 @@ impl Device for Handle {
         Ok(outcome.deliver(data))
     }
 
-    /// There is one unit behind the target, so every scope resets the same.
+    /// The target has a single logical unit, so all scopes have the same effect.
     fn reset(&mut self, _: ResetScope, _: bool, bound: Duration) -> Result<(), ResetError> {
         self.barrier(&Request::Reset, bound)
     }

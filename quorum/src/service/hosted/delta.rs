@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// The hashes of a full database fit into the first answer.
+/// Block size, chosen so that the hashes of a full database fit into the first reply.
 const BLOCK_BYTES: usize = 8 << 10;
 
 /// Fetching this many known bytes again is cheaper than another round trip.
@@ -39,7 +39,7 @@ pub(super) fn fill(wanted: &mut [u8], hashes: &[u64], similar: &[u8]) -> Vec<Ran
     missing
 }
 
-/// For each hash, a block of `bytes` that has it.
+/// Finds, for each hash, a matching block in `bytes`.
 fn find<'a>(hashes: &[u64], bytes: &'a [u8]) -> BTreeMap<u64, Option<&'a [u8]>> {
     let mut found: BTreeMap<_, _> = hashes.iter().map(|hash| (*hash, None)).collect();
     // Counts the missing hashes by their top bits, which saves the lookup at most offsets.

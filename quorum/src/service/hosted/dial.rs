@@ -1,7 +1,7 @@
 //! How a node connects to a hosted disk.
 //!
-//! Connecting takes three round trips, which may be longer than a command has. So each attempt has
-//! a thread that outlives the command, and a later command uses its connection.
+//! Connecting takes three round trips, which may exceed a command's timeout. Each attempt therefore
+//! runs on a thread that outlives the command, and a later command uses its connection.
 
 use super::client::Caller;
 use super::name::DiskName;
@@ -19,18 +19,19 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
-/// An attempt has at least this long.
+/// Minimum timeout of a connection attempt.
 const ATTEMPT_MIN: Duration = Duration::from_secs(1);
 
-/// A further attempt begins after this time, and then after twice as long each time. Linux would
-/// resend a lost SYN only after a second.
+/// Delay before the second attempt; it doubles with each further attempt. Linux would resend a lost
+/// SYN only after a second.
 const AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 const STACK_BYTES: usize = 512 * 1024;
 
 type Outcome = (SocketAddr, io::Result<Connection>);
 
-/// The attempts for one connection. Dropping it closes the connections that come later.
+/// The attempts to establish one connection. Once it is dropped, connections that complete later
+/// are closed.
 pub(super) struct Dial {
     caller: Arc<Caller>,
     name: DiskName,
@@ -64,7 +65,7 @@ impl Dial {
             .early
             .take()
             .filter(|(_, at)| at.elapsed() < AGAIN_AFTER);
-        // Failures from before this command are no reason to fail it.
+        // Failures that predate this command must not fail it.
         for (_, outcome) in self.outcomes.try_iter() {
             early = None;
             if let Some(connection) = outcome.ok().filter(Connection::is_open) {
@@ -102,7 +103,8 @@ impl Dial {
         Err(failures.collect::<Vec<_>>().join("; "))
     }
 
-    /// The first connection of any attempt, unless this address fails or the time is over.
+    /// Returns the first connection that any attempt establishes, or `None` if this address fails
+    /// or the deadline passes.
     fn receive(
         &self,
         address: SocketAddr,
@@ -126,7 +128,7 @@ impl Dial {
         let (report, until) = (self.report.clone(), until.max(Instant::now() + ATTEMPT_MIN));
         let thread = std::thread::Builder::new().name("qctl-dial".into());
         let started = thread.stack_size(STACK_BYTES).spawn(move || {
-            // The owner's lease may depend on it, so busy groups must not starve it.
+            // The owner's lease may depend on this thread, so busy groups must not starve it.
             let _unprivileged = make_thread_preferred();
             let _unwanted =
                 report.send((address, Connection::open(&caller, &name, address, until)));
@@ -190,8 +192,9 @@ impl Connection {
         Ok(reply)
     }
 
-    /// A server sends nothing unasked, so anything readable means that it has closed. Noticing that before sending
-    /// lets the first command after its restart succeed.
+    /// Returns whether the connection is still open. The server sends nothing unsolicited, so a
+    /// readable socket means that it has closed. Detecting this before sending lets the first
+    /// command after a server restart succeed.
     pub(super) fn is_open(&self) -> bool {
         let flags = libc::MSG_PEEK | libc::MSG_DONTWAIT;
         let socket = SockRef::from(&self.peer.sock.stream);

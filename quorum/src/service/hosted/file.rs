@@ -2,14 +2,16 @@
 //!
 //! ```text
 //!   0        stamp: which disk this is, and in which inode of which machine it was created
-//!   4 KiB    count of changes, 8 bytes
-//!   256 KiB  reservations, slot 0      each slot: the count at which it was written, then the unit's image
+//!   4 KiB    change count, 8 bytes
+//!   256 KiB  reservations, slot 0
 //!   512 KiB  reservations, slot 1
 //!   1 MiB    the blocks of the logical unit, up to 64 MiB
 //! ```
 //!
-//! The stamp and the slots are records: length, CRC-32, bytes. A new image goes to the older slot, so a torn write
-//! leaves the last acknowledged one. The file gets its name only when it is complete.
+//! Each slot holds the change count at which it was written, followed by the unit's image. The
+//! stamp and the slots are records: length, CRC-32, bytes. A new image goes to the older slot, so a
+//! torn write leaves the last acknowledged one intact. The file gets its name only when it is
+//! complete.
 
 use crate::service::files;
 use qlog::{Cluster, Format, Storage};
@@ -32,13 +34,13 @@ const BLOCKS_AT: u64 = 1 << 20;
 /// The size of the logical unit.
 pub(super) const BLOCKS: u64 = (FILE_BYTES - BLOCKS_AT) / BLOCK_BYTES as u64;
 
-/// What a copy of the file does not share with the original.
+/// The attributes that distinguish the original file from a copy.
 #[derive(PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Stamp {
     wwid: String,
     machine: String,
     inode: u64,
-    /// Seconds and nanoseconds; none where the file system records no birth time.
+    /// The birth time in seconds and nanoseconds, or `None` if the file system does not record it.
     born: Option<(u64, u32)>,
 }
 
@@ -56,7 +58,7 @@ impl Stamp {
         })
     }
 
-    /// Why a file with this stamp is not the one that is `here`.
+    /// Returns how this stored stamp differs from `here`, the stamp of the actual file, if it does.
     fn doubt(&self, here: &Self) -> Option<&'static str> {
         let is_reborn = self.born.zip(here.born).is_some_and(|(was, is)| was != is);
         if self.machine != here.machine {
@@ -69,7 +71,7 @@ impl Stamp {
     }
 }
 
-/// What is at the path of the file.
+/// The result of opening the file.
 pub(super) enum Opened {
     Missing,
     /// Truncated, damaged, or a disk of another cluster.
@@ -82,13 +84,14 @@ pub(super) enum Opened {
 #[derive(Debug)]
 pub(super) struct DiskFile {
     file: Arc<File>,
-    /// Grows with every change, and is flushed with it.
+    /// The change count, which is incremented and flushed with every change.
     count: u64,
     next_slot: usize,
 }
 
 impl DiskFile {
-    /// An error of the file system is returned, not taken for damage: it may pass, and the data is still there then.
+    /// Opens the file. An I/O error is returned rather than treated as corruption, because it may
+    /// be transient and leave the data intact.
     pub(super) fn open(path: &Path, wwid: &str) -> io::Result<Opened> {
         let file = match OpenOptions::new().read(true).write(true).open(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Opened::Missing),
@@ -164,7 +167,8 @@ impl DiskFile {
         Ok(created)
     }
 
-    /// Makes the file this machine's own, with these reservations and at least this count. The blocks stay.
+    /// Stamps the file as this machine's own, with these reservations and at least this change
+    /// count. The blocks are unchanged.
     pub(super) fn adopt(&mut self, wwid: &str, unit: &LogicalUnit, count: u64) -> io::Result<()> {
         self.count = self.count.max(count);
         self.keep(unit)?;
@@ -192,13 +196,13 @@ impl DiskFile {
         self.count
     }
 
-    /// For flushing without holding the unit's lock.
+    /// Returns a handle for flushing without holding the unit's lock.
     pub(super) fn handle(&self) -> Arc<File> {
         Arc::clone(&self.file)
     }
 }
 
-/// Nothing is flushed here: the unit does that after it has released its lock, and before it answers.
+/// Nothing is flushed here: the unit flushes after releasing its lock and before replying.
 impl Media for DiskFile {
     fn read(&mut self, lba: u64, into: &mut [u8]) -> Result<(), MediaError> {
         let at = BLOCKS_AT + lba * u64::from(BLOCK_BYTES);
@@ -235,7 +239,8 @@ impl<F: Deref<Target = File> + Send + Sync> Storage for Region<F> {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        // Large writes leave large folios in the page cache, and each small write would later flush a whole one.
+        // Large writes leave large folios in the page cache, and each small write would later flush
+        // a whole one.
         let mut pages = bytes.chunks(4096).zip((BLOCKS_AT + offset..).step_by(4096));
         pages.try_for_each(|(page, at)| self.0.write_all_at(page, at))
     }
@@ -253,7 +258,7 @@ fn write_record(file: &File, at: u64, bytes: &[u8]) -> io::Result<()> {
     file.write_all_at(&[&length[..], &sum, bytes].concat(), at)
 }
 
-/// None if it is torn or damaged.
+/// Reads a record. Returns `None` if it is torn or damaged.
 fn read_record(file: &File, at: u64) -> io::Result<Option<Vec<u8>>> {
     let mut head = [[0; 4]; 2];
     file.read_exact_at(head.as_flattened_mut(), at)?;
@@ -272,8 +277,9 @@ mod tests {
     use quorum_core::database::Value;
     use quorum_core::tenancy::custody::Replayed;
 
-    /// The disk of the first of two nodes, whose machine lost its power. A line is an offset and the bytes from there on; the rest is
-    /// zeros. It stands for what users have stored, and is never written anew.
+    /// The disk of the first of two nodes, captured after a power loss. Each line has an offset and
+    /// the bytes at that offset; the rest is zeros. The fixture represents what users have stored,
+    /// and must never be regenerated.
     const FORMAT_1: &str = include_str!("format-1.hex");
     const WWID: &str = "naa.3721b9ad6422a5d0";
 

@@ -1,4 +1,5 @@
-//! One connection of a node to a hosted disk. It connects when a request needs it, and again after any failure.
+//! One connection of a node to a hosted disk. It connects when a request needs it, and again after
+//! any failure.
 
 use super::client::Caller;
 use super::dial::{Connection, Dial};
@@ -10,13 +11,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// A way to the disk with this name.
+/// A reconnecting link to one hosted disk.
 pub(super) struct Link {
     caller: Arc<Caller>,
     name: DiskName,
     connection: Option<Connection>,
     dial: Option<Dial>,
-    /// The era of this node's own disk when it last answered here.
+    /// The era of this node's own disk at its last reply on this link.
     era: Option<u64>,
 }
 
@@ -31,7 +32,8 @@ impl Link {
         }
     }
 
-    /// Sends one request. None if a barrier has overtaken it: it was not executed, and may be sent again.
+    /// Sends one request. Returns `None` if a barrier overtook the request, which was then not
+    /// executed and may be resent.
     pub(super) fn ask(
         &mut self,
         request: &Request,
@@ -65,7 +67,7 @@ impl Link {
         self.connection = None;
     }
 
-    /// Returns when there is a connection.
+    /// Blocks until the link is connected.
     pub(super) fn connect(&mut self, until: Instant) -> Result<(), String> {
         self.connection = Some(self.take_connection(until)?);
         Ok(())
@@ -92,7 +94,8 @@ impl Link {
             Err(why) => {
                 self.caller.avoid(&self.name, connection.address);
                 connection.reset();
-                // Otherwise one lost command would cost the next round of a distant owner too.
+                // Reconnect now, or one lost command would make a distant owner miss its next round
+                // too.
                 self.dial_ahead();
                 Err(if why.kind() == io::ErrorKind::TimedOut {
                     DeviceError::TimedOut

@@ -1,13 +1,14 @@
-//! Copies of a disk's change count outside its file. They reveal a file that was overwritten in place by an older one.
+//! Copies of a disk's change count outside its file. They reveal a file that was overwritten in
+//! place by an older one.
 //!
-//! | folder | written | reveals a restore of |
+//! | directory | written | reveals a restore of |
 //! |---|---|---|
 //! | state | after every change | the file alone |
-//! | run | after every change | the whole state folder, until the next boot |
-//! | config | at every start | the whole state folder to a time before that start |
+//! | run | after every change | the whole state directory, until the next boot |
+//! | config | at every start | the whole state directory to a time before that start |
 //!
-//! A mark is written only after the file has been flushed with that count. It can lag after a power loss, but it is
-//! never ahead, so a crash is never mistaken for a restore.
+//! A mark is written only after the file has been flushed with that count. It can lag after a power
+//! loss, but it is never ahead, so a crash is never mistaken for a restore.
 
 use crate::service::files;
 use crate::service::node::Places;
@@ -31,7 +32,8 @@ pub(super) struct Marks {
     count: u64,
 }
 
-/// A service that is ending holds the lock for a moment after it has stopped answering.
+/// Locks the file, with retries: an exiting service still holds the lock briefly after it has
+/// stopped responding.
 fn lock(file: &File) -> io::Result<()> {
     let until = Instant::now() + ENDS_WITHIN;
     loop {
@@ -72,7 +74,8 @@ impl Marks {
         self.count
     }
 
-    /// The file has been flushed with this count. A mark that cannot be written only lags.
+    /// Records that the file has been flushed with this count. A mark that cannot be written merely
+    /// lags.
     pub(super) fn advance(&mut self, count: u64) {
         if count > self.count {
             self.count = count;
@@ -82,7 +85,7 @@ impl Marks {
         }
     }
 
-    /// The same at the start of the server.
+    /// Like `advance`, but also writes the mark that is updated only when the server starts.
     pub(super) fn start_at(&mut self, count: u64) {
         self.advance(count);
         let _read_only = files::replace(&self.at_start, 0o644, self.line().as_bytes());

@@ -24,9 +24,10 @@
 //! Invariants:
 //! * a node is one nexus, derived from the key that it proved in the handshake;
 //! * data and registrations are flushed before GOOD;
-//! * a command that was sent before a barrier is not executed after it, unless its sender is still waiting and sends
-//!   it again;
-//! * a file that is not the one this machine last wrote is replaced by an empty log, unless it is the only disk.
+//! * a command that was sent before a barrier is not executed after it, unless its sender is still
+//!   waiting and sends it again;
+//! * a file that is not the one this machine last wrote is replaced by an empty log, unless it is
+//!   the only disk.
 
 mod client;
 mod delta;
@@ -55,7 +56,8 @@ pub(super) use unit::{HostedUnit, Label};
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// A panic in any thread ends the service, so a poisoned lock is never used for long.
+/// Locks a mutex, ignoring poisoning. A panic in any thread terminates the service, so a poisoned
+/// lock is never used for long.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

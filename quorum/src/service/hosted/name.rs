@@ -1,7 +1,8 @@
 //! The name of a hosted disk: `node:a@10.0.0.1:3343+10.1.0.1:3343/FINGERPRINT`.
 //!
-//! Only the fingerprint identifies the disk. The machine's name is for people, and the addresses are used until a node
-//! has newer ones from its database, so a name stays valid when its machine is renamed or moved.
+//! Only the fingerprint identifies the disk. The machine's name is for display, and the addresses
+//! are used until a node has newer ones from its database, so a name stays valid when its machine
+//! is renamed or moved.
 
 use super::file::BLOCKS;
 use crate::service::identity::Fingerprint;
@@ -38,18 +39,18 @@ impl HostKind {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct DiskName {
-    /// What the machine is.
+    /// The kind of host.
     pub kind: HostKind,
-    /// What it was called when the name was made.
+    /// The host's name when this disk name was created.
     pub host: String,
-    /// Where it listened then.
+    /// The host's listen addresses when this disk name was created.
     pub addresses: Vec<SocketAddr>,
-    /// Its key.
+    /// The fingerprint of the host's key.
     pub fingerprint: Fingerprint,
 }
 
 impl DiskName {
-    /// The disk of this machine. Addresses after the eighth are left out.
+    /// Creates the name of a machine's disk. Addresses after the eighth are omitted.
     #[must_use]
     pub fn new(kind: HostKind, host: &str, listen: &[SocketAddr], key: Fingerprint) -> Self {
         Self {
@@ -60,7 +61,7 @@ impl DiskName {
         }
     }
 
-    /// None for the name of any other kind of disk.
+    /// Parses the name of a hosted disk. Returns `None` for any other kind of disk.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (word, rest) = text.split_once(':')?;
@@ -85,7 +86,7 @@ impl DiskName {
         format!("{} {}", self.kind.word(), self.host)
     }
 
-    /// How the database of this cluster records the disk.
+    /// Returns the disk's entry in this cluster's database.
     #[must_use]
     pub fn place(&self, cluster: ClusterId) -> DiskPlace {
         DiskPlace::new(wwid(cluster, self.fingerprint), self.to_string(), None)

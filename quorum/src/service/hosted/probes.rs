@@ -1,4 +1,4 @@
-//! Asks hosted disks whether they respond, each from a thread of its own. The question is the roster, which is how
+//! Probes hosted disks, each from its own thread. A probe carries the roster, which is how
 //! witnesses learn it.
 
 use super::client::{Caller, reason};
@@ -14,18 +14,18 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// The pause after an answer, and after a failure.
+/// The pauses after a successful and after a failed probe.
 const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(250);
 
-/// Now and then a probe does what a takeover does. It connects again, since a firewall may pass
-/// only established connections, and it sends more than a jumbo frame, to find a wrong MTU.
+/// Every Nth probe imitates a takeover. It reconnects, since a firewall may pass only established
+/// connections, and it sends more than a jumbo frame, to detect a wrong MTU.
 const THOROUGH_EVERY: u64 = 5;
 const PADDED_BYTES: usize = 10_000;
 
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
-/// The probes of one node. Dropping it ends their threads.
+/// The probes of one node. Dropping it stops their threads.
 pub(in crate::service) struct Probes {
     caller: Arc<Caller>,
     running: BTreeMap<Fingerprint, (SyncSender<()>, Arc<Mutex<Probe>>)>,
@@ -33,9 +33,10 @@ pub(in crate::service) struct Probes {
 
 struct Probe {
     roster: Roster,
-    /// None before the first result. A failure has the time since which it has lasted.
+    /// The latest result, or `None` before the first. A failure includes the time at which probes
+    /// began to fail.
     result: Option<Result<(), (Instant, String)>>,
-    /// The host's program, from its last answer.
+    /// The host's build, from its last reply.
     build: Option<Build>,
 }
 
@@ -47,7 +48,7 @@ impl Probes {
         }
     }
 
-    /// Probes these disks and no others, each with its roster. It waits for nothing.
+    /// Sets the disks to probe, each with its roster. Does not block.
     pub(in crate::service) fn watch(&mut self, disks: Vec<(DiskName, Roster)>) {
         self.running
             .retain(|key, _| disks.iter().any(|(name, _)| name.fingerprint == *key));
@@ -72,31 +73,31 @@ impl Probes {
                 Arc::clone(&probe),
             );
             let thread = std::thread::Builder::new().name("qctl-probe".into());
-            // Without a thread the next call tries again.
+            // If the thread cannot be spawned, the next call retries.
             if thread.spawn(move || run(link, &shared, &woken)).is_ok() {
                 self.running.insert(key, (wake, probe));
             }
         }
     }
 
-    /// Whether the first probe of this host has ended.
+    /// Returns whether the first probe of this host has completed.
     pub(in crate::service) fn has_result(&self, host: Fingerprint) -> bool {
         let probe = self.running.get(&host);
         probe.is_some_and(|(_, probe)| lock(probe).result.is_some())
     }
 
-    /// The program that this host ran when it last answered.
+    /// Returns the build that this host reported in its last reply.
     pub(in crate::service) fn build(&self, host: Fingerprint) -> Option<Build> {
         lock(&self.running.get(&host)?.1).build.clone()
     }
 
-    /// Whether the disk of this host answered the last probe.
+    /// Returns whether this host's disk responded to the last probe.
     pub(in crate::service) fn responds(&self, host: Fingerprint) -> bool {
         let probe = self.running.get(&host);
         probe.is_some_and(|(_, probe)| matches!(lock(probe).result, Some(Ok(()))))
     }
 
-    /// Why it has not, if that has lasted this long.
+    /// Returns why this host's disk does not respond, if it has been failing for at least `lasted`.
     pub(in crate::service) fn failure(
         &self,
         host: Fingerprint,

@@ -4,15 +4,17 @@ use crate::service::identity::Fingerprint;
 use quorum_core::ids::Position;
 use serde::{Deserialize, Serialize};
 
-/// What the host of a disk has to know of its cluster. A node takes it from its database, a witness from the nodes.
+/// What the host of a disk has to know of its cluster. A node takes it from its database, a witness
+/// from the nodes.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(in crate::service) struct Roster {
-    /// The epoch and the place of the database that it was taken from.
+    /// The position (epoch and index) of the database from which the roster was derived.
     pub(in crate::service) position: (u64, u64),
     pub(in crate::service) nodes: Vec<Member>,
-    /// This disk belongs to the set that decides.
+    /// Whether this disk belongs to the voting set.
     pub(in crate::service) votes: bool,
-    /// It is the whole set, so nothing could refill it if it were emptied.
+    /// Whether this disk is the whole set, so that no other disk could refill it if it were
+    /// emptied.
     pub(in crate::service) is_only_disk: bool,
 }
 
@@ -40,7 +42,7 @@ impl Roster {
         self.nodes.iter().find(|node| node.fingerprint == key)
     }
 
-    /// Whether the two differ in more than their position.
+    /// Returns whether the two rosters differ in anything but their position.
     pub(super) fn differs_from(&self, other: &Self) -> bool {
         (&self.nodes, self.votes, self.is_only_disk)
             != (&other.nodes, other.votes, other.is_only_disk)

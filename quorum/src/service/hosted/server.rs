@@ -19,21 +19,22 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// A caller has this long to prove its key.
+/// Time limit for a client to authenticate.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 
-/// The connections of one node, and those that have not proved a key yet. One more closes the oldest.
+/// Maximum number of connections per node, and of unauthenticated connections. A further one closes
+/// the oldest.
 const CONNECTIONS_OF_ONE_MAX: usize = 24;
 
-/// Threads outlive their connections while the file system hangs.
+/// Maximum number of threads, which outlive their connections while the file system hangs.
 const THREADS_MAX: usize = 384;
 
 const STACK_BYTES: usize = 512 * 1024;
 
-/// An idle connection is probed after this time, so that those of a dead machine end.
+/// Idle time before keepalive probes start, so that connections of a dead machine are closed.
 const IDLE: Duration = Duration::from_secs(10);
 
-/// Takes a roster that a node has sent.
+/// Callback for a roster that a node has sent.
 type OnRoster = Box<dyn Fn(Fingerprint, Roster) -> io::Result<()> + Send + Sync>;
 
 /// The listening sockets of a disk. Dropping it closes them and all connections.
@@ -54,7 +55,7 @@ struct Shared {
 struct Connections {
     accepted: u64,
     threads: usize,
-    /// Oldest first, each with the key that it has proved.
+    /// The open connections, oldest first, each with its authenticated key.
     open: BTreeMap<u64, (Option<Fingerprint>, TcpStream)>,
 }
 
@@ -104,7 +105,7 @@ impl Server {
         Ok(server)
     }
 
-    /// Where it listens, with the port that the OS chose.
+    /// Returns the listen address, with the port that the OS chose.
     #[cfg(test)]
     pub(super) fn address(&self) -> SocketAddr {
         self.listeners[0].0.local_addr().unwrap()
@@ -177,7 +178,7 @@ impl Shared {
         };
         self.proved(number, node);
         peer.sock.until = None;
-        // The owner's lease depends on these answers, so busy groups must not starve them.
+        // The owner's lease depends on these replies, so busy groups must not starve this thread.
         let _unprivileged = make_thread_preferred();
         let (mut era, mut summaries) = (0, Summaries::default());
         loop {
@@ -205,7 +206,8 @@ impl Shared {
         }
     }
 
-    /// TEST UNIT READY goes first, so that the roster, barriers and attentions apply as to a read.
+    /// Handles a summary command. TEST UNIT READY runs first, so that the roster, barriers and unit
+    /// attentions apply as they do to a read.
     fn summarize(
         &self,
         node: Fingerprint,

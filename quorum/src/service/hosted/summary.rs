@@ -1,20 +1,22 @@
 //! A host reads the log on its own disk, and sends a node only the result.
 //!
 //! Reading a log block by block moves several megabytes in dozens of round trips. A summary has the
-//! log's outline and the digest of its database. If the node's copy has another digest, the
+//! log's outline and the digest of its database. If the node's replica has another digest, the
 //! database follows the summary, and the node reads [the parts that it lacks](super::delta).
 //!
-//! The two commands are vendor-specific SCSI commands. A host that does not know them refuses them,
-//! and the node reads the blocks. So it does for its own disk, and for a log that does not open.
+//! The two commands are vendor-specific SCSI commands. A host that does not know them rejects them,
+//! and the node falls back to reading the blocks. It also reads the blocks of its own disk, and of
+//! a log that the host cannot open.
 //!
 //! | byte | SUMMARIZE | READ SUMMARY |
 //! |---|---|---|
 //! | 0 | 0xc0 | 0xc1 |
 //! | 1 | version | version |
 //! | 2 | purpose | purpose |
-//! | 8..16 | the digest of the node's copy | offset and length, 4 bytes each |
+//! | 8..16 | the digest of the node's replica | offset and length, 4 bytes each |
 //!
-//! SUMMARIZE returns the summary's length in 4 bytes and its first bytes; READ SUMMARY the others.
+//! SUMMARIZE returns the summary's length in 4 bytes and its first bytes. READ SUMMARY returns the
+//! rest.
 
 use super::unit::HostedUnit;
 use super::wire::{Done, Request, TRANSFER_BYTES_MAX};
@@ -35,7 +37,8 @@ use std::time::Duration;
 const SUMMARIZE: u8 = 0xc0;
 const READ_SUMMARY: u8 = 0xc1;
 
-/// It changes whenever an older host would replay a log to another database than the node.
+/// The version of the commands. It changes whenever an older host and the node would replay a log
+/// to different databases.
 const VERSION: u8 = 2;
 
 /// Room for a summary and the first block of the database, which has the position and so always
@@ -44,7 +47,7 @@ const FIRST_BYTES: usize = 17 << 10;
 
 const SUMMARY_BYTES_MAX: usize = 256 << 10;
 
-/// A small machine may need this long to replay a full log.
+/// Timeout for SUMMARIZE. A slow machine may need this long to replay a full log.
 const SUMMARIZE_MAX: Duration = Duration::from_secs(3);
 
 /// One log is replayed at a time, which bounds the memory of a witness.
@@ -63,7 +66,7 @@ struct Summary {
     outline: Vec<u8>,
     #[n(1)]
     digest: u64,
-    /// Zero if the node has the same database.
+    /// The size of the database that follows, or zero if the node already has the same one.
     #[n(2)]
     database_bytes: usize,
     #[n(3)]
@@ -72,7 +75,8 @@ struct Summary {
     database: Option<Vec<u8>>,
 }
 
-/// Opens the log on any quorum disk; `storage` is one of `lun`. `copy` is this node's database.
+/// Opens the log on any kind of quorum disk. `storage` must belong to `lun`, and `replica` is this
+/// node's database.
 pub(in crate::service) fn open_log<S: Storage + Clone>(
     lun: &Lun,
     storage: S,
@@ -98,7 +102,7 @@ pub(in crate::service) fn open_log<S: Storage + Clone>(
     Ok((qlog::open(storage, &mut replayed)?, replayed))
 }
 
-/// None if the host gives no summary.
+/// Fetches the summary. Returns `None` if the host does not provide one.
 fn fetch(lun: &Lun, reading: Reading, copy: &Database) -> io::Result<Option<Summary>> {
     let command = |code: u8, argument: u64| {
         let mut bytes = [0; 16];
@@ -120,7 +124,7 @@ fn fetch(lun: &Lun, reading: Reading, copy: &Database) -> io::Result<Option<Summ
     if length > SUMMARY_BYTES_MAX {
         return Ok(None);
     }
-    // Offsets count from the end of the length. What the first answer had is not fetched again.
+    // Offsets start after the length field. Bytes from the first reply are not fetched again.
     let read = |offset: usize, buffer: &mut [u8]| {
         let known = start.get(offset..).unwrap_or_default();
         let (head, rest) = buffer.split_at_mut(known.len().min(buffer.len()));
@@ -196,7 +200,7 @@ impl Question {
     }
 }
 
-/// The summaries that one connection has not read to their ends.
+/// The summaries that one connection has not finished reading.
 #[derive(Default)]
 pub(super) struct Summaries([Vec<u8>; 2]);
 
@@ -233,8 +237,8 @@ fn piece(argument: u64) -> Range<usize> {
     offset..offset.saturating_add(length.min(TRANSFER_BYTES_MAX))
 }
 
-/// The summary's length, the summary and the database. A new thread has ordinary priority, unlike
-/// that of a connection.
+/// Encodes the summary's length, the summary and the database. This runs on a new thread, which has
+/// normal priority, unlike a connection's thread.
 fn summarize(unit: &HostedUnit, known: u64) -> Option<Vec<u8>> {
     std::thread::scope(|threads| {
         let thread = std::thread::Builder::new().name("qctl-summary".into());

@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 
 const BOUND: Duration = Duration::from_secs(30);
 
-/// A place at the end of the disk that an empty log leaves zero.
+/// An offset near the end of the disk that an empty log leaves zeroed.
 const AT: u64 = 62 << 20;
 
 struct World {
@@ -61,7 +61,7 @@ impl World {
             },
             caller: Caller::register(id, NodeNumber(1), Arc::clone(&node), None),
             roster: Roster::new(Position::START, vec![member]),
-            // An address of its own, so that no other test takes its port during a restart.
+            // Use a unique address, so that no other test takes the port during a restart.
             address: SocketAddr::from(([127, 77, id.0[0], id.0[1] | 1], 0)),
             reports: Arc::default(),
             running: None,
@@ -93,7 +93,7 @@ impl World {
         lock.lock().unwrap();
     }
 
-    /// The node forgets what it has seen of the disk, as a restart of its service does.
+    /// Makes the node forget the disk's change count, as a restart of its service does.
     fn restart_node(&mut self) {
         self.caller = Caller::register(self.label.id, NodeNumber(1), self.node.clone(), None);
     }
@@ -135,7 +135,7 @@ impl World {
                 ..RegisterOptions::default()
             },
         };
-        // Opening the unit for reading clears the attention of its start.
+        // Opening the unit for reading clears the power-on unit attention.
         self.read();
         let mut disk = self.open_as(1).unwrap();
         let answer = disk.paths[0].reservations.perform(&verb, BOUND).answer;
@@ -224,7 +224,7 @@ fn a_write_that_arrives_after_a_barrier_is_not_executed() {
     link.connect(until).unwrap();
     let mut device = world.open_as(1).unwrap().paths[0].device.take().unwrap();
     device.reset(ResetScope::Lun, false, BOUND).unwrap();
-    // This takes the attention, which would otherwise stop the write.
+    // The read consumes the unit attention, which would otherwise fail the write.
     assert_eq!(world.read(), 0);
     let [a, b, c, d] = u32::try_from(AT / 512).unwrap().to_be_bytes();
     let write = Request::Command {
@@ -411,7 +411,7 @@ fn a_host_sends_a_summary_in_place_of_its_log() {
     let roster = Roster::new(Position::START, members.into());
     unit.as_ref().unwrap().set_roster(roster);
     let _host = Caller::register(world.label.id, NodeNumber(2), world.node.clone(), unit);
-    // A node's own disk refuses the commands of a summary, as an older host does.
+    // A node's own disk rejects the summary commands, as an older host does.
     for (node, copy, most) in [
         (1, &database, 10_000),
         (1, &later, 25_000),

@@ -1,8 +1,9 @@
 //! A hosted disk as a logical unit: the rules of [`LogicalUnit`] over its file.
 //!
-//! Commands are executed one at a time, and reservations are checked at that moment. A barrier (a reset, CLEAR TASK
-//! SET, PREEMPT AND ABORT) begins a new era. Each connection has one request under way at most, so refusing the first
-//! request of every other connection in the new era refuses everything that was sent before the barrier.
+//! Commands are executed one at a time, and reservations are checked at that moment. A barrier (a
+//! reset, CLEAR TASK SET, PREEMPT AND ABORT) begins a new era. Each connection has one request
+//! under way at most, so refusing the first request of every other connection in the new era
+//! refuses everything that was sent before the barrier.
 
 use super::file::{DiskFile, Opened, Region};
 use super::marks::Marks;
@@ -29,16 +30,16 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 const FILE: &str = "quorum-disk";
 
-/// ILLEGAL REQUEST, INVALID FIELD IN CDB: the reader then asks for less at a time.
+/// ILLEGAL REQUEST, INVALID FIELD IN CDB, which makes the reader retry with smaller transfers.
 const TOO_LONG: Sense = Sense::new(0x05, 0x24, 0x00);
 
-/// Whose disk it is.
+/// Identifies a hosted disk by its cluster and host.
 #[derive(Clone, Debug)]
 pub(in crate::service) struct Label {
     pub(in crate::service) cluster: String,
     pub(in crate::service) id: ClusterId,
     pub(in crate::service) times: Times,
-    /// The key of the machine that hosts it.
+    /// The fingerprint of the host's key.
     pub(in crate::service) host: Fingerprint,
 }
 
@@ -62,7 +63,8 @@ impl Label {
     }
 }
 
-/// The count for a file that starts anew. The clock puts it above counts that only other machines remember.
+/// Returns the initial change count of a new file. Using the clock puts it above counts that only
+/// other machines remember.
 fn count_after(count: u64) -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     count.max(u64::try_from(now.unwrap_or_default().as_micros()).unwrap_or(0))
@@ -91,9 +93,10 @@ pub(in crate::service) struct HostedUnit {
     /// Locked during a flush.
     marks: Mutex<Marks>,
     flushed: AtomicU64,
-    /// Never locked while the file system is waited for.
+    /// Never locked during file I/O.
     roster: Mutex<Roster>,
-    /// After a failed flush the page cache says nothing about the medium, so nothing more is acknowledged.
+    /// The first I/O failure. After a failed flush the page cache may not match the medium, so
+    /// nothing more is acknowledged.
     failure: OnceLock<String>,
     report: Box<dyn Fn(String) + Send + Sync>,
 }
@@ -107,7 +110,8 @@ impl HostedUnit {
         Ok(label.wwid())
     }
 
-    /// Opens the file, or creates it. `report` gets what an operator should know about it, now and later.
+    /// Opens or creates the file. `report` receives messages about the file for the operator, now
+    /// and later.
     pub(in crate::service) fn open(
         places: &Places,
         label: Label,
@@ -150,7 +154,8 @@ impl HostedUnit {
         Ok(unit)
     }
 
-    /// Powers the unit on. With a `doubt` the file is not trusted, and its count moves beyond `seen`.
+    /// Powers the unit on. If there is a `mismatch`, the file is not trusted, and its change count
+    /// is advanced beyond `seen`.
     fn start(&self, state: &mut State, doubt: Option<&str>, seen: u64) -> io::Result<()> {
         let mut marks = lock(&self.marks);
         if let Some(doubt) = doubt {
@@ -189,12 +194,12 @@ impl HostedUnit {
         lock(&self.roster).node(key).is_some()
     }
 
-    /// Why it no longer serves.
+    /// Returns the failure that has taken the unit out of service, if any.
     pub(super) fn failure(&self) -> Option<&str> {
         self.failure.get().map(String::as_str)
     }
 
-    /// For reading without the unit's lock, which the owner's defence needs.
+    /// Returns the blocks for reading without the unit's lock, which the owner's defence needs.
     pub(super) fn blocks(&self) -> impl qlog::Storage + use<> {
         Region(lock(&self.state).file.handle())
     }
@@ -203,7 +208,7 @@ impl HostedUnit {
         self.era.load(Ordering::Acquire)
     }
 
-    /// Answers a request of this node. `era` is the one in which its connection was last answered.
+    /// Handles a request from `node`. `era` is the era of the last reply on its connection.
     pub(super) fn answer(&self, node: Fingerprint, era: &mut u64, request: &Request) -> Reply {
         if !self.admits(node) {
             return Reply::Refused("this machine is not a node of the disk's cluster".into());
@@ -275,12 +280,13 @@ impl HostedUnit {
         }
         *era = self.era();
         let (file, count) = (state.file.handle(), state.file.count());
-        // The owner's defence does not wait for the flush of a log write.
+        // Unlock first, so that the owner's defence does not wait for the flush of a log write.
         drop(state);
         if flushes {
             let mut marks = lock(&self.marks);
             if marks.count() < count {
-                // The kernel reports a lost write once, so the next flush must find the failure recorded.
+                // The kernel reports a lost write once, so the next flush must find the failure
+                // recorded.
                 file.sync_data().inspect_err(|why| self.fail(why))?;
                 marks.advance(count);
                 self.flushed.store(count, Ordering::Release);

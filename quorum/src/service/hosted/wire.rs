@@ -1,4 +1,5 @@
-//! The protocol between a node and the host of a disk: one request, then its reply, each as a length and CBOR.
+//! The protocol between a node and the host of a disk: one request, then its reply, each as a
+//! length and CBOR.
 
 use minicbor::{Decode, Encode};
 use quorum_core::ids::ClusterId;
@@ -9,7 +10,8 @@ use std::time::Instant;
 /// The protocol and its version, as TLS negotiates it.
 pub(super) const PROTOCOL: &[u8] = b"qctl-disk/1";
 
-/// The most data in one command. It is what the log writes at once, and it bounds a witness's memory.
+/// Maximum data size of one command. It matches the log's largest write, and bounds a witness's
+/// memory.
 pub(super) const TRANSFER_BYTES_MAX: usize = 256 << 10;
 
 const FRAME_BYTES_MAX: usize = TRANSFER_BYTES_MAX + 2048;
@@ -21,7 +23,7 @@ pub(super) enum Request {
     Hello {
         #[n(0)]
         cluster: ClusterId,
-        /// The highest change count that this node has had from the disk.
+        /// The highest change count that this node has received from the disk.
         #[n(1)]
         seen: u64,
         /// Whether the node understands [`Done::omitted`]. Version 0.1.2 does not.
@@ -52,7 +54,7 @@ pub(super) enum Reply {
     /// Not executed, because it may have been sent before a barrier.
     #[n(1)]
     Overtaken,
-    /// Not executed.
+    /// Not executed, for the given reason.
     #[n(2)]
     Refused(#[n(0)] String),
     /// The file has failed, and the outcome is unknown.
@@ -60,10 +62,10 @@ pub(super) enum Reply {
     Failed(#[n(0)] String),
 }
 
-/// The default is GOOD without data.
+/// The result of an executed request. The default is GOOD without data.
 #[derive(Debug, Default, Encode, Decode)]
 pub(super) struct Done {
-    /// The disk's change count, as far as it is flushed.
+    /// The disk's last flushed change count.
     #[n(0)]
     pub(super) count: u64,
     #[n(1)]
@@ -80,7 +82,8 @@ pub(super) struct Done {
 impl Done {
     const PIECE_BYTES: usize = 256;
 
-    /// A takeover reads the superblocks many times, and they are mostly zeros.
+    /// Omits all-zero pieces from the data. A takeover reads the superblocks many times, and they
+    /// are mostly zeros.
     pub(super) fn omit_zeros(&mut self) {
         let is_zero = |piece: &[u8]| piece == [0; Self::PIECE_BYTES];
         let pieces = self.data.chunks(Self::PIECE_BYTES);
@@ -131,7 +134,8 @@ pub(super) fn receive<T: for<'a> Decode<'a, ()>>(from: &mut impl Read) -> io::Re
     minicbor::decode(&frame).map_err(|why| io::Error::other(why.to_string()))
 }
 
-/// A connection with one deadline for all reads and writes, so that a peer cannot extend it by trickling.
+/// A connection with one deadline for all reads and writes, so that a peer cannot extend it by
+/// trickling.
 #[derive(Debug)]
 pub(super) struct Timed {
     pub(super) stream: TcpStream,

@@ -1,7 +1,8 @@
-//! A witness: a machine that hosts a quorum disk for a cluster and runs nothing else of it.
+//! A witness: a machine that hosts a quorum disk for a cluster and has no other role in it.
 //!
-//! It has no copy of the database. It keeps its own key, a [`WitnessSeat`] and the newest list of nodes that a node has
-//! sent, all in a folder `witness` below the usual ones, so the machine can also be a node of another cluster.
+//! A witness has no replica of the database. It stores its own key, a [`WitnessSeat`] and the
+//! newest list of nodes that it has received. These are in `witness` subdirectories of the usual
+//! directories, so the machine can also be a node of another cluster.
 
 use super::roster::Roster;
 use super::server::Server;
@@ -32,24 +33,25 @@ const SEAT: &str = "witness.json";
 const ROSTER: &str = "nodes.json";
 const SOCKET: &str = "witness.sock";
 
-/// The most that one of its files or its status has.
+/// Maximum size of a witness's JSON files and of its status.
 const BYTES_MAX: u64 = 512 * 1024;
 
-/// A node probes every second; one that has not for this long counts as out of contact.
+/// Time without a probe after which a node counts as out of contact. Nodes probe every second.
 const CONTACT_MAX: Duration = Duration::from_secs(5);
 
-/// What a new witness sends. It has no field `name`, so that no version takes it for a new node.
+/// The join request of a witness. It has no `name` field, so that no version mistakes it for a
+/// node's request.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::service) struct WitnessRequest {
     pub(in crate::service) witness: String,
     pub(in crate::service) addresses: Vec<SocketAddr>,
-    /// The cluster whose witness it is already.
+    /// The cluster of which the machine is already a witness, if any.
     pub(in crate::service) belongs_to: Option<String>,
-    /// The cluster whose node its machine is.
+    /// The cluster of which the machine is a node, if any.
     pub(in crate::service) node_of: Option<String>,
 }
 
-/// What it gets back.
+/// The reply to a witness's join request.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::service) struct WitnessAdmission {
     pub(in crate::service) cluster: String,
@@ -58,7 +60,7 @@ pub(in crate::service) struct WitnessAdmission {
     pub(in crate::service) roster: Roster,
 }
 
-/// A witness's place in its cluster.
+/// A witness's membership record.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct WitnessSeat {
@@ -66,16 +68,17 @@ pub struct WitnessSeat {
     pub cluster: String,
     /// The cluster's id.
     pub id: String,
-    /// The cluster's set of times.
+    /// The cluster's timing profile.
     pub profile: String,
     /// The witness's name.
     pub name: String,
-    /// Where it listens, with TCP.
+    /// The witness's TCP listen addresses.
     pub listen: Vec<SocketAddr>,
 }
 
 impl WitnessSeat {
-    /// The seat of the machine with these folders; none if it is not a witness.
+    /// Reads the seat from the machine's directories. Returns `None` if the machine is not a
+    /// witness.
     ///
     /// # Errors
     /// When the file cannot be read or is damaged.
@@ -84,7 +87,7 @@ impl WitnessSeat {
     }
 }
 
-/// The witness's own folders on the machine with these.
+/// Returns the witness's subdirectories of the machine's directories.
 #[must_use]
 pub fn folders(places: &Places) -> Places {
     Places {
@@ -106,8 +109,8 @@ fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
     files::replace(path, 0o644, &serde_json::to_vec_pretty(value)?)
 }
 
-/// Makes this machine a witness of the cluster that issued the token. A witness of that cluster may join again, for
-/// example with other addresses; its server must be restarted then.
+/// Makes this machine a witness of the cluster that issued the token. A witness of that cluster may
+/// join again, for example with other addresses; its server must be restarted then.
 ///
 /// # Errors
 /// When the cluster does not admit it within the time, or its files cannot be written.
@@ -160,9 +163,9 @@ pub struct WitnessStatus {
     pub cluster: String,
     /// The witness's name.
     pub witness: String,
-    /// The name of its disk.
+    /// The name of the witness's disk.
     pub disk: String,
-    /// Whether its disk belongs to the set that decides, as the nodes last reported.
+    /// Whether the disk belongs to the voting set, as the nodes last reported.
     pub votes: bool,
     /// Each node by name, and whether it has been in contact in the last seconds.
     pub nodes: BTreeMap<String, bool>,
@@ -170,10 +173,10 @@ pub struct WitnessStatus {
     pub problems: Vec<String>,
 }
 
-/// Asks the witness that runs on the machine with these folders.
+/// Queries the status of the witness that runs with these directories.
 ///
 /// # Errors
-/// When none runs.
+/// When no witness is running.
 pub fn status(places: &Places) -> io::Result<WitnessStatus> {
     let stream = UnixStream::connect(folders(places).run.join(SOCKET))?;
     stream.set_read_timeout(Some(CONTACT_MAX))?;
@@ -198,7 +201,8 @@ impl std::fmt::Debug for Witness {
 }
 
 impl Witness {
-    /// Opens the disk and begins to serve it. `report` gets what an operator should know about the file.
+    /// Opens the disk and starts serving it. `report` receives messages about the file for the
+    /// operator.
     ///
     /// # Errors
     /// When the machine is not a witness, or its key, its files or its addresses cannot be used.
@@ -226,7 +230,7 @@ impl Witness {
         let heard = Arc::new(Mutex::new(BTreeMap::new()));
         let (disk, contacts) = (Arc::clone(&unit), Arc::clone(&heard));
         let on_roster = move |node, roster: Roster| {
-            // The lock also puts the rosters of several nodes in order.
+            // The lock also serializes roster updates from different nodes.
             let mut contacts = lock(&contacts);
             contacts.insert(node, Instant::now());
             let known = disk.roster();
@@ -239,7 +243,7 @@ impl Witness {
             Ok(())
         };
         let server = Server::start(&identity, &seat.listen, Arc::clone(&unit), on_roster)?;
-        // The unit holds the lock, so a socket that is there belongs to a process that has ended.
+        // The unit holds the lock, so an existing socket was left by a process that has exited.
         let path = own.run.join(SOCKET);
         let _missing = std::fs::remove_file(&path);
         let socket = UnixListener::bind(&path)?;
@@ -253,7 +257,8 @@ impl Witness {
         })
     }
 
-    /// Answers [`status`] for ever. Everything acknowledged is on the medium, so the process may be ended at any time.
+    /// Serves [`status`] requests forever. Everything acknowledged is durable, so the process may
+    /// be terminated at any time.
     pub fn run(&self) -> ! {
         crate::host::panics::end_with_any_thread();
         loop {
@@ -267,7 +272,7 @@ impl Witness {
         }
     }
 
-    /// Its present state.
+    /// Returns the witness's current status.
     #[must_use]
     pub fn status(&self) -> WitnessStatus {
         let (seat, roster, heard) = (&self.seat, self.unit.roster(), lock(&self.heard).clone());

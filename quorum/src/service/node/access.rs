@@ -1,11 +1,11 @@
-//! Access over the network as the database has it, and the requests that change it.
+//! The remote access settings in the database, and the requests that change them.
 //!
 //! ```text
 //!   access/https/{port, network, hosts, certificate, key}
 //!   tokens/NAME/{sha256, may, groups, until_ms}
 //! ```
 //!
-//! What cannot be read grants nothing.
+//! An entry that cannot be parsed grants nothing.
 
 use super::looks::no_such;
 use super::{Service, clock};
@@ -25,7 +25,7 @@ use std::path::Path;
 const HTTPS: &str = "access/https";
 const TOKENS: &str = "tokens";
 
-/// Every node reads all tokens after each change of the cluster.
+/// Maximum number of tokens. Every node reads all of them after each change to the cluster.
 const TOKENS_MAX: usize = 256;
 
 impl Service {
@@ -47,7 +47,8 @@ impl Service {
         });
     }
 
-    /// The addresses by which the other nodes reach this one, or its address in the network that was named.
+    /// Returns the HTTPS listen addresses: this node's address on the configured network, or by
+    /// default the addresses at which other nodes reach it.
     fn https_addresses(&self, open: &OpenAccess) -> Vec<SocketAddr> {
         let mut own: Vec<IpAddr> = self.seat.listen.iter().map(SocketAddr::ip).collect();
         if let Some(network) = &open.network {
@@ -80,8 +81,8 @@ impl Service {
         });
     }
 
-    /// Why this request is not taken over the network now. A node without a lease may not have heard of a revocation, and one
-    /// that is out of the cluster never will.
+    /// Returns the error for a remote request that must be refused now. A node without a lease may
+    /// have missed a revocation, and a node outside the cluster will never receive one.
     pub(super) fn remote_refusal(&self, ask: &Ask) -> Option<Problem> {
         if !ask.is_remote() {
             return None;
@@ -98,7 +99,7 @@ impl Service {
         })
     }
 
-    /// The change, if the request is about access.
+    /// Converts an access request into a change. Returns `None` for other requests.
     pub(super) fn change_of_access(&self, ask: &Ask) -> Option<Result<Verb, Problem>> {
         let delete = |key| Verb::DeleteConfig { key };
         Some(if ask.is::<OpenAccess>() {
@@ -219,14 +220,15 @@ impl Service {
     }
 }
 
-/// What the log and the events say about a new token, unless its maker gives a reason. Its keys would show the hash.
+/// Returns the reason that the log and the events show for a new token if its creator gives none.
+/// Listing the changed keys instead would reveal the hash.
 pub(super) fn default_reason(ask: &Ask) -> Option<String> {
     let grant: GrantAccess = ask.is::<GrantAccess>().then(|| ask.read().ok())??;
     let reason = format!("may {} {}", grant.may, grant.groups.join(", "));
     Some(reason.trim_end().to_owned())
 }
 
-/// The line of the journal for a change of where this node listens.
+/// Returns the journal event for a change of this node's listen addresses.
 pub(super) fn event(listening: &Listening) -> Happening {
     let mut parts = listening.troubles.clone();
     parts.push(match &listening.fingerprint {

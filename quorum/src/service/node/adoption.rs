@@ -1,7 +1,7 @@
-//! Services of systemd that are resources belong to the cluster on every node, not only where their group runs: none of them
-//! starts with the machine, or runs beside its group.
+//! Puts systemd services that are resources under the cluster's control on every node, not only
+//! where their group runs. Such a service neither starts at boot nor runs outside its group.
 //!
-//! A thread of its own asks systemd, which may take its time.
+//! A dedicated thread talks to systemd, which may be slow.
 
 use crate::kinds::{Outcome, Trouble, unit};
 use quorum_core::SharedMap;
@@ -13,34 +13,35 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// The type of such a resource.
+/// The resource type of systemd services.
 const KIND: &str = "unit";
 
-/// What did not work is tried again: systemd may be away for a moment, and people mend what it refuses.
+/// Delay before a failed step is retried: systemd may be briefly unavailable, or an operator may
+/// fix the cause.
 const AGAIN: Duration = Duration::from_secs(10);
 
-/// Where a service of systemd belongs.
+/// The group that a systemd service belongs to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Home {
     group: String,
-    /// Its group is named for this node.
+    /// Whether the group is assigned to this node.
     is_here: bool,
 }
 
 type Services = BTreeMap<String, Home>;
 
-/// What the database says of groups, and this node's name.
+/// The groups in the database, and this node's name.
 type Known = (SharedMap<String, Group>, String);
 
-/// Hears what the database says, and sees to it.
+/// Adopts and releases systemd services as the database changes.
 pub(super) struct Adoption {
     known: Known,
-    /// None on a host without systemd.
+    /// The worker thread and its channel, or `None` on a host without systemd.
     orders: Option<(Sender<Known>, JoinHandle<()>)>,
 }
 
 impl Adoption {
-    /// `tell` hears what people should know.
+    /// Starts the thread. `report` receives messages for the operator.
     pub(super) fn start(tell: impl Fn(String) + Send + 'static) -> io::Result<Self> {
         let has_systemd = Path::new("/run/systemd/system").is_dir();
         let mut orders = None;
@@ -57,7 +58,7 @@ impl Adoption {
         })
     }
 
-    /// The database has changed.
+    /// Passes a change of the database on to the thread.
     pub(super) fn follow(&mut self, views: &Views, own_name: &str) {
         let (groups, name) = &self.known;
         if name == own_name && views.groups.changed_since(groups).is_empty() {
@@ -65,12 +66,13 @@ impl Adoption {
         }
         self.known = (views.groups.clone(), own_name.to_owned());
         if let Some((orders, _)) = &self.orders {
-            // Without its thread there is no service either.
+            // Sending fails only if the thread has exited, and then the service is gone too.
             let _ended = orders.send(self.known.clone());
         }
     }
 
-    /// This machine belongs to no cluster any more, and its services are its own again: else systemd would go on to refuse them.
+    /// Releases all services when this machine leaves the cluster. Otherwise systemd would keep
+    /// refusing to start them.
     pub(super) fn give_back(self) {
         if let Some((orders, thread)) = self.orders {
             let _ended = orders.send(Known::default());
@@ -100,7 +102,7 @@ fn services_of((groups, own_name): &Known) -> Services {
 fn run(ordered: &Receiver<Known>, tell: &dyn Fn(String)) {
     let mut services = Services::new();
     let mut adopted = Services::new();
-    // What is told already of those that do not work.
+    // The errors that have already been reported, by unit.
     let mut troubles: BTreeMap<String, Trouble> = BTreeMap::new();
     loop {
         let next = if troubles.is_empty() {
@@ -109,7 +111,7 @@ fn run(ordered: &Receiver<Known>, tell: &dyn Fn(String)) {
             ordered.recv_timeout(AGAIN)
         };
         match next {
-            // Only the last word counts.
+            // Only the latest snapshot matters.
             Ok(known) => services = services_of(&ordered.try_iter().last().unwrap_or(known)),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,
@@ -140,7 +142,7 @@ fn run(ordered: &Receiver<Known>, tell: &dyn Fn(String)) {
     }
 }
 
-/// Tells once what does not work, and forgets what does.
+/// Reports each failure once, and forgets it after a success.
 fn note(
     troubles: &mut BTreeMap<String, Trouble>,
     unit: &str,

@@ -1,13 +1,13 @@
 //! Programs and URLs that are notified of events.
 //!
 //! ```text
-//!   journal ──thread──► each event ──► the programs that want to hear of it, one after the other
+//!   journal ──thread──► each event ──► the programs that subscribe to it, one at a time
 //! ```
 //!
-//! They find the environment that Pacemaker gives its alert agents, so those work as they are. What they find for which event stands in
-//! [`quorum_core::views::EVENTS`].
+//! Programs get the environment that Pacemaker gives its alert agents, so those agents work
+//! unchanged. [`quorum_core::views::EVENTS`] maps each event to its alert.
 //!
-//! A program that hangs is ended, and holds up nothing but later alerts.
+//! A program that hangs is killed, and delays nothing but later alerts.
 
 mod trial;
 mod webhook;
@@ -29,19 +29,21 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::thread;
 use std::time::Duration;
 
-/// As with Pacemaker.
+/// Timeout of an alert program, the same as in Pacemaker.
 const RUN_MAX: Duration = Duration::from_secs(30);
 
-/// From one look at whether it has ended to the next.
+/// Interval between checks of whether the program has exited.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// From one look at whether anybody wants alerts any more to the next.
+/// Interval between checks of whether the alert thread is still needed.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// The part of this node that tells of a program's failure. It is no event that programs hear of: they would fail again.
+/// The component name under which failed alerts are logged. These events trigger no alerts, which
+/// would only fail again.
 pub(super) const PART: &str = "alert";
 
-/// The events of an alert that has only a URL and no `events`: people read a chat.
+/// The default events of an alert that has only a URL. The list is short because humans read the
+/// chat.
 const EVENTS_OF_A_URL: [&str; 3] = [failures::KIND, "node-lost", "resource-failed"];
 
 /// One alert: a program, a URL, or both.
@@ -55,15 +57,15 @@ struct Agent {
     parameters: BTreeMap<String, String>,
 }
 
-/// What the database says that alerts need.
+/// The parts of the database that alerts need.
 #[derive(Clone, Debug, Default)]
 struct Known {
     agents: Vec<Agent>,
-    /// The numbers of the nodes.
+    /// Node numbers by name.
     nodes: BTreeMap<String, i64>,
 }
 
-/// Where the alerts come from.
+/// The cluster and node that send the alerts.
 #[derive(Clone, Debug)]
 pub(super) struct Teller {
     pub(super) cluster: String,
@@ -78,7 +80,7 @@ pub(super) struct Alerts {
 type Environment = Vec<(&'static str, String)>;
 
 impl Alerts {
-    /// `trouble` hears what is wrong with a program.
+    /// Starts the alert thread. `on_error` is called when an alert fails.
     pub(super) fn start(
         events: Reader,
         teller: Teller,
@@ -99,7 +101,7 @@ impl Alerts {
             .clone()
     }
 
-    /// The database names these programs now.
+    /// Reloads the alerts and the node numbers from the database.
     pub(super) fn know(&self, database: &Database) {
         let mut agents: BTreeMap<&str, Agent> = BTreeMap::new();
         for (key, value) in database.below("alerts") {
@@ -133,14 +135,14 @@ impl Alerts {
     }
 }
 
-/// Tells of events until nobody wants alerts any more.
+/// Dispatches events to the alerts until `Alerts` is dropped.
 fn tell_all(
     mut events: Reader,
     teller: &Teller,
     known: &Weak<Mutex<Known>>,
     trouble: &dyn Fn(String),
 ) {
-    // Every node has the changes in its journal. One of them tells: the one that gives orders.
+    // Changes appear in every node's journal, but only the owner sends alerts for them.
     let mut gives_orders = false;
     loop {
         let event = events.next(PATIENCE);
@@ -169,7 +171,7 @@ fn tell_all(
     }
 }
 
-/// What an agent finds of an event.
+/// Returns the environment that describes an event to an agent.
 fn environment(event: &Event, teller: &Teller, nodes: &BTreeMap<String, i64>) -> Environment {
     let about = |place: usize| event.of.get(place).cloned().unwrap_or_default();
     let detail = |name: &str| event.details.get(name);
@@ -217,7 +219,7 @@ fn environment(event: &Event, teller: &Teller, nodes: &BTreeMap<String, i64>) ->
         ]),
         Alert::Resource(task, code) => {
             let told = detail("task").and_then(serde_json::Value::as_str);
-            // How an operation ended: it was done, or it failed.
+            // The operation's status: done or failed.
             let status = if code == 0 { "0" } else { "4" };
             all.extend([
                 ("CRM_alert_rsc", about(0)),
@@ -242,7 +244,7 @@ impl Agent {
         is_chosen(self.events.as_deref(), kind)
     }
 
-    /// Runs its program and posts to its URL, whichever it has.
+    /// Runs the alert's program and posts to its URL, whichever are configured.
     fn send(
         &self,
         event: &Event,
@@ -265,7 +267,7 @@ impl Agent {
         ))
     }
 
-    /// Runs it, to its end or the end of its time.
+    /// Runs the program until it exits or times out.
     fn run(&self, environment: &Environment) -> Result<(), String> {
         let mut command = Command::new(&self.program);
         command
@@ -287,7 +289,7 @@ fn spawn(command: &mut Command) -> io::Result<Child> {
     command.stderr(Stdio::null()).process_group(0).spawn()
 }
 
-/// Waits for its end, and kills it when its time is over.
+/// Waits for the child to exit, and kills it on timeout.
 fn wait(child: &mut Child) -> Result<ExitStatus, String> {
     let until = now() + RUN_MAX;
     loop {
@@ -297,7 +299,7 @@ fn wait(child: &mut Child) -> Result<ExitStatus, String> {
             None => thread::sleep(LOOK),
         }
     }
-    // Everything that it has started goes with it.
+    // Kill the whole process group, including anything that the child has started.
     let _gone = killpg(Pid::from_raw(child.id().cast_signed()), Signal::SIGKILL);
     let _status = child.wait();
     Err(format!("it took longer than {RUN_MAX:?}, and was ended"))

@@ -1,16 +1,21 @@
-//! Before a change makes resources, or gives them other parameters, every node that may run them is asked about them.
+//! Preflight checks: before a change creates resources or alters their parameters, every node that
+//! may run them inspects them.
 //!
 //! ```text
-//!   a change ──► what it makes of resources ──► each node looks at its services, agents and programs ──► refused, or made
+//!   change ──► affected resources ──► each node inspects its services, ──► refused or applied
+//!                                     agents and programs
 //! ```
 //!
-//! Only those nodes know: what an agent of others really starts stands in its own script, which this node need not have.
+//! Only those nodes can do this: what a third-party agent really starts is defined in its script,
+//! which this node may not have.
 //!
-//! * What hands its work to another daemon is refused: nothing could stop that in time. So is a script that none of them has: nobody
-//!   knows what it starts.
-//! * A group that runs gets nothing that none of its nodes could run.
+//! * A resource that delegates its work to another daemon is refused, because nothing could stop
+//!   that work in time. So is a script that none of the nodes has, because what it starts is
+//!   unknown.
+//! * A running group cannot get a resource that none of its nodes could run.
 //!
-//! A node that does not answer holds nothing up: its groups go elsewhere until it has what they need.
+//! A node that does not reply does not block the change: its groups run elsewhere until it has what
+//! they need.
 
 mod steps;
 
@@ -26,35 +31,37 @@ use quorum_core::node::Message;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// systemd answers within milliseconds, unless it reads all its units anew, and so do agents.
+/// Timeout for the nodes' replies. Agents respond within milliseconds, and so does systemd unless
+/// it is reloading all its units.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
-/// Nobody names more at once.
+/// Maximum number of units, and of resources, that one query inspects. No realistic change names
+/// more.
 const LOOKS_MAX: usize = 64;
 
-/// What a change makes of resources.
+/// The resources that a change creates or modifies, for the nodes to inspect.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Wanted {
-    /// Services of systemd that are to be resources.
+    /// The systemd services that are to become resources.
     units: Vec<String>,
     prospects: Vec<Prospect>,
-    /// The only nodes that may run them; none: all may.
+    /// The only nodes that may run the resources; empty if all may.
     only: Vec<String>,
 }
 
-/// What a node has of that.
+/// One node's findings for a preflight query.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Had {
     units: Vec<UnitSeen>,
-    /// None from a node with an earlier version, which looks at units alone.
+    /// `None` if the node runs an earlier version, which inspects only units.
     prospects: Option<Vec<ProspectSeen>>,
 }
 
-/// Somebody waits for a change, and that for what the nodes have.
+/// The change requests that are waiting for preflight results.
 pub(super) type Questions = Inquiries<Had>;
 
 impl Service {
-    /// What the nodes have to be asked before this change is made, if anything.
+    /// Returns the preflight query that this change needs, if any.
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "no other change names a group before its resources"
@@ -69,7 +76,8 @@ impl Service {
         if let Some(problem) = prospects.iter().find_map(Prospect::hands_on) {
             return Err(problem);
         }
-        // Of a group that does not run only what nobody else can tell matters: it may get the rest later.
+        // For a group that is not running, check only what no other node can determine. Anything
+        // else may still be installed later.
         let is_new = matches!(verb, Verb::CreateGroup { .. });
         prospects.retain(|one| {
             one.is_known_there()
@@ -104,7 +112,7 @@ impl Service {
         group.is_some_and(|group| group.wanted && group.assignment.is_some())
     }
 
-    /// Asks every member that may run them.
+    /// Sends the query to every member that may run the resources.
     pub(super) fn ask_beforehand(&mut self, ask: Ask, wanted: Wanted) {
         let members = self.members().into_iter().chain([self.me]);
         let may_run = |node: &NodeNumber| {
@@ -127,7 +135,7 @@ impl Service {
         }
     }
 
-    /// A node wants to know what there is here of these.
+    /// Handles a preflight query from another node.
     pub(super) fn asked_beforehand(
         &mut self,
         from: NodeNumber,
@@ -135,7 +143,7 @@ impl Service {
         units: Vec<String>,
         prospects: &[u8],
     ) {
-        // An earlier version asks for units alone.
+        // Earlier versions ask only about units.
         let prospects = serde_json::from_slice(prospects).unwrap_or_default();
         self.look_beforehand(from, ticket, units, prospects);
     }
@@ -156,16 +164,17 @@ impl Service {
                 units: units.map(|unit| units::look(unit)).collect(),
                 prospects: Some(prospects.map(|one| one.look(&names)).collect()),
             };
-            // Whoever has ended wants no answer.
+            // If the service has exited, the result is not needed.
             let _ended = to.send(Letter::Had(from, ticket, had));
         };
-        // Without a thread this node does not answer, and its own looks find out later.
+        // If the thread cannot be spawned, this node does not reply, and its own checks find any
+        // problem later.
         let _begun = std::thread::Builder::new()
             .name("beforehand".into())
             .spawn(look);
     }
 
-    /// This node has looked.
+    /// Delivers this node's preflight result to the requester.
     pub(super) fn has_looked(&mut self, for_whom: NodeNumber, ticket: u64, had: Had) {
         if for_whom == self.me {
             return self.callers.questions.came(for_whom, ticket, had);
@@ -178,7 +187,7 @@ impl Service {
         self.send_or_keep(&[for_whom], &message);
     }
 
-    /// What a node has.
+    /// Handles another node's preflight reply.
     pub(super) fn had(&mut self, from: NodeNumber, ticket: u64, units: &[u8], prospects: &[u8]) {
         if let Ok(units) = serde_json::from_slice(units) {
             let prospects = serde_json::from_slice(prospects).unwrap_or_default();
@@ -187,7 +196,7 @@ impl Service {
         }
     }
 
-    /// Makes the changes for which every node has answered, or no time is left.
+    /// Applies or refuses each change for which all nodes have replied or the timeout has expired.
     pub(super) fn go_on_with_changes(&mut self) {
         for (nodes, question) in self.callers.questions.due(self.me) {
             self.send(&nodes, &question);
@@ -240,14 +249,16 @@ impl Service {
         }
     }
 
-    /// Does the change touch a group that runs, and is no node off that may have what the others lack?
+    /// Returns whether a prerequisite that is missing everywhere refuses the change: the change
+    /// affects a running group, and no node that might have the prerequisite is offline.
     fn is_final(&self, verb: &Verb) -> bool {
-        // Typed again, it changes nothing, and must end as it did the first time.
+        // A repeated create command changes nothing, and must have the same outcome as the first.
         if let Verb::CreateGroup {
             group, resources, ..
         } = verb
         {
-            // A guest that no node could run is refused, so that its definition can be corrected and the command repeated.
+            // A guest that no node could run is refused, so that its definition can be corrected
+            // and the command repeated.
             let is_guest = resources
                 .iter()
                 .all(|one| one.kind != crate::kinds::COMMAND)

@@ -1,11 +1,11 @@
-//! Questions that an operator's request puts to the services of other nodes.
+//! Queries to the services of other nodes, on behalf of an operator's request.
 //!
 //! ```text
-//!   a request ──► a question to each member ──► each answers on a thread of its own ──► replies ──► one answer
+//!   request ──► query to each member ──► each works on a thread ──► replies ──► one response
 //! ```
 //!
-//! Questions and replies are JSON. A node that does not know a question does not reply, and counts
-//! as silent.
+//! Queries and replies are JSON. A node that does not recognize a query does not reply, and counts
+//! as unresponsive.
 
 use super::inquiries::{Inquiries, Outcome};
 use super::{Letter, Places, Service};
@@ -18,37 +18,38 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// What one service asks another.
+/// A query from one node's service to another.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "question", rename_all = "kebab-case")]
 pub(super) enum Question {
-    /// What did failed commands print?
+    /// Requests the output of failed commands.
     Output { group: Option<String> },
-    /// Its part of a report for support.
+    /// Requests the node's part of a support report.
     Report,
     /// Send a test event through alerts.
     TestAlerts { alert: Option<String>, by: String },
-    /// Does anything keep it from ending? `stopped`: the groups must have stopped already.
+    /// Asks whether anything blocks destroying the cluster on the node. With `stopped`, its groups
+    /// must have stopped already.
     MayEnd { stopped: bool },
     /// Release the disk and forget the cluster.
     End { by: String },
-    /// No question: how the sender's copies of replicated groups are.
+    /// A notification with the state of the sender's copies of replicated groups.
     Copies {
         reports: super::copies::Reports,
         wants_yours: bool,
     },
-    /// No question: the sender's version. From level 2 on.
+    /// A notification with the sender's version. Sent from level 2 on.
     Version { report: super::versions::Report },
 }
 
-/// Where a reply goes.
+/// The destination of a reply.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Asker {
     pub(super) node: NodeNumber,
     ticket: u64,
 }
 
-/// The questions that are open.
+/// The peer queries that are waiting for replies.
 pub(super) struct Canvass {
     open: Inquiries<Vec<u8>>,
     pub(super) places: Places,
@@ -63,14 +64,14 @@ impl Canvass {
     }
 }
 
-/// What the nodes have replied, by their names. It is not parsed yet, because it may be large.
+/// Replies by node name. They are not parsed yet, because they may be large.
 pub(super) struct Replies {
     pub(super) by_node: BTreeMap<String, Vec<u8>>,
-    /// Those that were asked and have not replied in time.
+    /// The nodes that did not reply in time.
     pub(super) silent: Vec<String>,
 }
 
-/// Is it a request that is answered here?
+/// Returns whether this module handles the request.
 pub(super) fn is_for_canvass(ask: &Ask) -> bool {
     ask.is::<GetOutput>()
         || ask.is::<GetReport>()
@@ -78,7 +79,7 @@ pub(super) fn is_for_canvass(ask: &Ask) -> bool {
         || ask.is::<DestroyCluster>()
 }
 
-/// Answers a request that was routed here but has no handler.
+/// Fails a request that was routed here but has no handler.
 fn refuse_unhandled(ask: Ask) {
     let what = format!("this service has no handler for {}", ask.path);
     let next = "report this as a bug, with the output of: qctl version";
@@ -86,7 +87,7 @@ fn refuse_unhandled(ask: Ask) {
 }
 
 impl Service {
-    /// Begins to answer such a request.
+    /// Starts handling a request that needs a peer query.
     pub(super) fn canvass(&mut self, ask: Ask) {
         if !ask.who.is_operator() {
             let (what, next) = ("only root may ask for this", "sudo, and the same command");
@@ -104,7 +105,7 @@ impl Service {
         }
     }
 
-    /// Asks this node and these others.
+    /// Sends a query to this node and to `others`.
     pub(super) fn put_question(
         &mut self,
         ask: Ask,
@@ -124,7 +125,7 @@ impl Service {
         self.answer_question(Asker { node, ticket }, question);
     }
 
-    /// Another node asks.
+    /// Handles a query from another node.
     pub(super) fn question_came(&mut self, node: NodeNumber, ticket: u64, question: &[u8]) {
         if let Ok(question) = serde_json::from_slice(question) {
             self.answer_question(Asker { node, ticket }, question);
@@ -155,10 +156,10 @@ impl Service {
         let letters = self.letters.clone();
         let work = move || {
             let reply = serde_json::to_vec(&find()).unwrap_or_default();
-            // A service that has ended needs no reply.
+            // If the service has exited, the reply is not needed.
             let _ended = letters.send(Letter::Replies(asker, reply));
         };
-        // Without a thread this node counts as silent.
+        // If the thread cannot be spawned, this node counts as unresponsive.
         let _begun = std::thread::Builder::new().name("reply".into()).spawn(work);
     }
 
@@ -179,7 +180,7 @@ impl Service {
         self.canvass.open.came(from, ticket, reply);
     }
 
-    /// Answers the requests for which every node has replied, or no time is left.
+    /// Completes each request for which all nodes have replied or the timeout has expired.
     pub(super) fn finish_canvass(&mut self) {
         for outcome in self.canvass.open.over() {
             let Outcome {

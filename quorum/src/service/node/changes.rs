@@ -1,4 +1,5 @@
-//! Which change of the database a request asks for, and when that counts as done.
+//! Maps each request to its database change, and to the condition under which the change is
+//! complete.
 
 use super::clock;
 use crate::service::admin::{Ask, Problem};
@@ -15,24 +16,25 @@ use quorum_core::change::{self, Setting, Verb, code};
 use quorum_core::database::Value;
 use quorum_core::views::{Cluster, DiskPlace};
 
-/// What has to be so before a change counts as done.
+/// The condition under which a change is complete.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Goal {
-    /// The group runs, or has come to rest in another way.
+    /// The group is running, or has reached another stable state.
     Settled(String),
-    /// The same, and it runs on this node: the one that was named, or else the one that the owner has chosen.
+    /// Like `Settled`, and the group runs on the target node: the one that was named, or else the
+    /// one that the owner has chosen.
     Moved(String, Option<String>),
     /// The node has no groups any more.
     Empty(String),
     /// The node has only groups that have nowhere else to go.
     Drained(String),
-    /// No group runs any more but those that are held.
+    /// All groups have stopped, except those on hold.
     Still,
 }
 
 type Wanted = Result<(Verb, Option<Goal>), Problem>;
 
-/// The change that is asked for, and when it counts as done.
+/// Returns the requested change and its goal.
 pub(super) fn change(ask: &Ask) -> Wanted {
     let tables = [OF_CONFIG, OF_GROUPS, OF_RESOURCES, OF_OTHERS];
     let mut all = tables.into_iter().flatten();
@@ -45,19 +47,19 @@ pub(super) fn change(ask: &Ask) -> Wanted {
     })
 }
 
-/// None, if something else is asked for.
+/// Parses one type of request. Returns `None` for any other type.
 type Read = fn(&Ask) -> Option<Wanted>;
 
 fn read<R: Request>(ask: &Ask, take: impl FnOnce(R) -> Wanted) -> Option<Wanted> {
     ask.is::<R>().then(|| take(ask.read()?))
 }
 
-/// A change that is done when it is everywhere.
+/// Parses a change that is complete once it is applied on every node.
 fn known<R: Request>(ask: &Ask, verb: impl FnOnce(R) -> Verb) -> Option<Wanted> {
     read(ask, |request| Ok((verb(request), None)))
 }
 
-/// A change that is done when its group has come to rest.
+/// Parses a change that is complete once its group has reached a stable state.
 fn settled<R: Request>(ask: &Ask, verb: impl FnOnce(R) -> (String, Verb)) -> Option<Wanted> {
     read(ask, |request| {
         let (group, verb) = verb(request);
@@ -230,7 +232,7 @@ const OF_RESOURCES: &[Read] = &[
     },
 ];
 
-/// Of nodes, networks and the cluster.
+/// Parsers for requests about nodes, networks and the cluster.
 const OF_OTHERS: &[Read] = &[
     |ask| read(ask, |set: SetNode| Ok((set.change()?, None))),
     |ask| {
@@ -335,7 +337,7 @@ fn set_config(entries: Settings) -> Wanted {
     Ok((Verb::SetConfig { entries }, None))
 }
 
-/// From now on for so long.
+/// Returns the change that holds the cluster for `for_ms` milliseconds from now.
 fn hold(for_ms: u64) -> Wanted {
     let most = Cluster::HOLD_MAX;
     if for_ms == 0 || u128::from(for_ms) > most.as_millis() {
@@ -351,7 +353,8 @@ fn hold(for_ms: u64) -> Wanted {
     Ok((Verb::HoldCluster { until_ms }, None))
 }
 
-/// Why nobody sets this key of the cluster by hand, and what does it.
+/// Returns the error for a cluster key that cannot be set directly, with the command to use
+/// instead.
 fn by_command(key: &str) -> Option<Problem> {
     let next = match key.strip_prefix("cluster/")? {
         "name" | "mode" | "profile" => {

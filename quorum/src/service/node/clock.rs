@@ -1,11 +1,11 @@
-//! The time, as a node is told it.
+//! The current time, in the form that the node's state machine takes.
 
 use crate::host::now;
 use quorum_core::node::Now;
 use quorum_core::placement::Clock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Both clocks, read now.
+/// Reads the monotonic clock and the wall clock.
 pub(super) fn clock() -> Now {
     let wall = time::OffsetDateTime::now_utc();
     Now {
@@ -17,9 +17,11 @@ pub(super) fn clock() -> Now {
     }
 }
 
-/// By the time zone of this host; one without lives by UTC. The zone is asked once a minute: that takes longer than a clock.
+/// Returns the minute of the day in the host's time zone, or in UTC if it has none. The zone is
+/// looked up only once a minute, because that is slower than reading a clock.
 fn minute_of_day(wall: time::OffsetDateTime) -> u16 {
-    /// The minute since 1970, and behind it in 16 bits that of the day.
+    /// The cached result: minutes since 1970 in the upper bits, the minute of the day in the low
+    /// 16.
     static LAST: AtomicU64 = AtomicU64::new(u64::MAX);
     let minute = u64::try_from(wall.unix_timestamp() / 60).unwrap_or(0);
     let last = LAST.load(Ordering::Relaxed);

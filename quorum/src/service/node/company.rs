@@ -1,55 +1,59 @@
-//! Who asks together: how long a change waits for those of callers who were answered a moment ago. Pure.
+//! Group commit: decides how long a change waits for the next changes of clients that have just
+//! received a reply. This module is pure.
 //!
 //! ```text
-//!   answered ─► they ask again, one by one ─► the last one has come ─► one write of the log, one letter to each member
-//!                                             └── nobody has come for a while ──┘
+//!   replies ─► the clients send again ─┬─► the last request arrives ─┬─► one log write, and
+//!                                      └─► none arrives for a while ─┘   one message per member
 //! ```
 //!
-//! Callers that ask for one change after the other would else fall apart into small groups, and each group pays for a write,
-//! for letters, and for wake-ups on every node. Whoever asks alone never waits.
+//! Clients that send changes back to back would otherwise split into small batches, each of which
+//! costs a write, messages, and wake-ups on every node. A lone client never waits.
 //!
-//! Callers that are not in a hurry make others wait in vain. That is repeated ever more seldom.
+//! Clients that do not send again promptly make the others wait for nothing, so waiting backs off
+//! exponentially.
 
 use quorum_core::Instant;
 use std::time::Duration;
 
-/// When nobody has come for so long, nobody is expected any more. On two slow and busy processors, the first of sixteen callers
-/// takes more than half of that to come.
+/// Idle time after which no further request is expected. On two slow and busy processors, the first
+/// of sixteen clients needs more than half of this to send again.
 const PATIENCE: Duration = Duration::from_micros(800);
 
-/// Nobody waits for longer.
+/// Maximum time that a request is delayed.
 const WAIT_MAX: Duration = Duration::from_millis(2);
 
-/// After a wait in vain so many groups do not wait; twice as many after each further one in a row.
+/// Number of batches that skip waiting after a fruitless wait. It doubles with each consecutive
+/// fruitless wait.
 const GROUPS_WITHOUT: u32 = 8;
 const GROUPS_WITHOUT_MAX: u32 = 512;
 
-/// Callers, as far as they may ask again at once.
+/// Tracks the clients that may send another change immediately.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Company {
-    /// So many were answered lately, and have not asked since.
+    /// Number of clients that recently got a reply and have not sent a request since.
     away: usize,
-    /// They are expected until then.
+    /// The time until which those clients are expected.
     until: Instant,
-    /// So many have asked since the last ones went.
+    /// Number of requests in the current batch.
     came: usize,
-    /// The first of them came then.
+    /// When the first request of the batch arrived.
     since: Instant,
-    /// Groups that still go as they are.
+    /// Number of further batches that are flushed without waiting.
     without: u32,
-    /// How many that were after the last wait in vain; none when most have come since.
+    /// Number of batches skipped after the last fruitless wait; reset to zero once most expected
+    /// clients arrive.
     were_without: u32,
 }
 
 impl Company {
-    /// So many callers were answered.
+    /// Records that this many clients have received a reply.
     pub(super) fn answered(&mut self, now: Instant, callers: usize) {
         self.look_for(now);
         self.away += callers;
         self.until = now + PATIENCE;
     }
 
-    /// A caller has asked.
+    /// Records that a client has sent a request.
     pub(super) fn asked(&mut self, now: Instant) {
         self.look_for(now);
         if self.came == 0 {
@@ -60,20 +64,20 @@ impl Company {
         self.until = now + PATIENCE;
     }
 
-    /// Whoever stays away for too long is expected no more.
+    /// Stops expecting clients that have been idle for too long.
     fn look_for(&mut self, now: Instant) {
         if now >= self.until {
             self.away = 0;
         }
     }
 
-    /// Until when those who have asked wait, if nobody comes before. None: they go now.
+    /// Returns when to flush the batch if no further request arrives, or `None` to flush it now.
     pub(super) fn waits(&self, now: Instant) -> Option<Instant> {
         let until = self.until.min(self.since + WAIT_MAX);
         (self.away > 0 && self.without == 0 && now < until).then_some(until)
     }
 
-    /// Those who have asked go.
+    /// Records that the batch is flushed, and updates the backoff.
     pub(super) fn go(&mut self) {
         let came = std::mem::take(&mut self.came);
         if self.without > 0 {
@@ -94,7 +98,7 @@ mod tests {
 
     const STEP: Duration = Duration::from_micros(10);
 
-    /// Callers who were answered together just now.
+    /// Returns a batcher whose clients have all just received a reply.
     fn after(callers: usize) -> (Company, Instant) {
         let (mut company, now) = (Company::default(), Instant::ZERO + Duration::from_secs(1));
         company.answered(now, callers);

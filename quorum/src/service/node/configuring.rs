@@ -1,4 +1,5 @@
-//! Exports the configuration, and plans a file. Both work on a picture of the node, off its thread.
+//! Exports the configuration, and plans the application of a configuration file. Both work on a
+//! snapshot of the node, off the node's thread.
 
 use super::{Service, clock};
 use crate::service::admin::{Ask, Problem};
@@ -30,7 +31,7 @@ impl Service {
     }
 }
 
-/// What plans on this node are made from, and a warning if that may be out of date.
+/// Returns the state on which this node bases its plans, and a warning if that state may be stale.
 pub(super) fn outlook(node: &Node, now: Now) -> (Outlook<'_>, Option<String>) {
     let is_alone = matches!(node.role(now.at), Role::Orphan | Role::Seeking);
     let stale = "this node has no contact with an owner of the quorum disk, so its copy of the configuration may be out of date";
@@ -38,8 +39,8 @@ pub(super) fn outlook(node: &Node, now: Now) -> (Outlook<'_>, Option<String>) {
     (outlook, is_alone.then(|| stale.to_owned()))
 }
 
-/// Answers from a thread of its own, which also reads the body of the request. Only operators get here, with one request for each
-/// connection.
+/// Replies from a new thread, which also parses the request's body. Only operators' requests get
+/// here, one per connection.
 pub(super) fn aside<T: Serialize + Send + 'static>(
     ask: Ask,
     find: impl FnOnce(&Ask) -> Result<T, Problem> + Send + 'static,
@@ -48,7 +49,8 @@ pub(super) fn aside<T: Serialize + Send + 'static>(
         Ok(found) => ask.reply.look(move || found),
         Err(problem) => ask.reply.fail(problem),
     };
-    // Without a thread the request is dropped, and its sender is told that there is no answer.
+    // If the thread cannot be spawned, the request is dropped and the client is notified that there
+    // is no reply.
     let _begun = std::thread::Builder::new()
         .name("plan".into())
         .spawn(answer);

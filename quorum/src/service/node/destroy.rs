@@ -1,14 +1,14 @@
-//! The end of a cluster.
+//! Destroys a cluster in two steps, coordinated by the node that received the request.
 //!
 //! ```text
-//!   "may you end?" to every node ──all may──► "end": each stops contending, the owner releases the disk
-//!        ──► each replies, renames what it knew, and exits; the node that was asked does so last
+//!   MayEnd to every node ──all consent──► End: each stops contending, the owner releases the disk
+//!        ──► each replies, renames its state files and exits; the coordinator exits last
 //! ```
 //!
 //! Invariants:
-//! * no node ends unless every node is online and has said that it may;
-//! * a node ends only while the cluster is stopped and nothing of a group runs on it, so a node that
-//!   misses the second step is left with a stopped cluster.
+//! * no node exits unless every node is online and has consented;
+//! * a node exits only while the cluster is stopped and no part of a group runs on the node, so a
+//!   node that misses the second step is left with a stopped cluster.
 
 use super::canvass::{Asker, Question, Replies};
 use super::{Service, telling};
@@ -27,29 +27,30 @@ use std::time::Duration;
 
 const CONSENT_MAX: Duration = Duration::from_secs(5);
 
-/// A disk that has not been released by then does not respond.
+/// Timeout for releasing a disk, after which the disk counts as unresponsive.
 const RELEASE_MAX: Duration = Duration::from_secs(20);
 
-/// The node that was asked waits this much longer for replies, and again for the others to exit.
+/// Additional time that the coordinator waits for replies, and then again for the other nodes to
+/// exit.
 const OTHERS_MAX: Duration = Duration::from_secs(10);
 
-/// A service stays this long after its last message, so that the message is delivered.
+/// Delay between a service's last message and its exit, so that the message is delivered.
 const LINGER: Duration = Duration::from_millis(500);
 
 /// The exit code of a change that has taken effect only in part.
 const IN_PART: u8 = 36;
 
-/// This node's way out of a cluster that is being destroyed.
+/// This node's progress in leaving a cluster that is being destroyed.
 pub(super) struct Ending {
-    /// It waits for the disk, and then replies to this node.
+    /// Where to reply once the disks are released.
     asker: Option<Asker>,
     /// The disks that this node held, and whose release has no outcome yet.
     held: BTreeSet<Slot>,
-    /// Every release so far was confirmed by a read.
+    /// Whether every release so far was confirmed by a read.
     is_clean: bool,
-    /// On the node that was asked: the answer, which waits until the others have exited.
+    /// On the coordinator: the response, which is held back until the other nodes have exited.
     answer: Option<(Ask, Result<Destruction, Problem>)>,
-    /// The end of the present wait.
+    /// The deadline of the current wait.
     until: Instant,
     exit_at: Option<Instant>,
 }
@@ -66,7 +67,7 @@ impl Service {
         self.put_question(ask, &self.members(), question, CONSENT_MAX);
     }
 
-    /// A node that is off would start the groups again when it returns.
+    /// Returns an error if a node is offline, because it would restart the groups when it returns.
     fn absent_node(&self) -> Option<Problem> {
         let members = self.members();
         let mut nodes = self.node.views().nodes.values();
@@ -83,7 +84,8 @@ impl Service {
         ))
     }
 
-    /// What keeps this node from ending. `stopped`: the groups must have stopped already.
+    /// Returns what blocks the destruction on this node. With `stopped`, the groups must have
+    /// stopped already.
     pub(super) fn obstacle_to_end(&self, stopped: bool) -> Option<Problem> {
         let (views, name) = (self.node.views(), self.name_of(self.me));
         let refuse = |what: String, next: &str| Some(Problem::new(code::REFUSED, what, next));
@@ -123,7 +125,7 @@ impl Service {
         refuse(what, &format!("qctl why {group}"))
     }
 
-    /// The nodes have replied to one of the two steps.
+    /// Handles the nodes' replies to either step.
     pub(super) fn go_on_destroying(&mut self, ask: Ask, replies: &Replies) {
         let is_second_step =
             |one: &Ending| one.asker.is_none() && one.answer.is_none() && one.exit_at.is_none();
@@ -159,7 +161,7 @@ impl Service {
         }
     }
 
-    /// What is left to do after the second step.
+    /// Returns an error that describes what the second step has left undone, if anything.
     fn unfinished(&self, replies: &Replies) -> Option<Problem> {
         let said = |reply: &[u8]| serde_json::from_slice::<bool>(reply).ok();
         let with = |what: Option<bool>| {
@@ -195,7 +197,8 @@ impl Service {
         })
     }
 
-    /// From now on this node ignores what its core orders for the disk and the log.
+    /// Starts the teardown. From now on this node ignores its core's orders for the disk and the
+    /// log.
     pub(super) fn begin_to_end(&mut self, asker: Asker, by: &str) {
         // The owner may have released the disk a moment before this message came.
         let may_end = self.ending.is_none() && self.node.views().cluster.stopped;
@@ -213,7 +216,7 @@ impl Service {
         });
     }
 
-    /// Notes how the owner's term has ended.
+    /// Records the outcome of releasing a disk.
     pub(super) fn note_release(&mut self, slot: Slot, news: &News) {
         if let (Some(ending), News::Event(Event::Stopped(how))) = (&mut self.ending, news)
             && ending.held.remove(&slot)
@@ -222,7 +225,7 @@ impl Service {
         }
     }
 
-    /// Takes the next step of an ending that has begun.
+    /// Advances the teardown, if one is in progress.
     pub(super) fn go_on_ending(&mut self) {
         let Some(mut ending) = self.ending.take() else {
             return;
@@ -242,7 +245,8 @@ impl Service {
             }
             ending.exit_at = Some(at + LINGER);
         }
-        // If the request was given up while this node still waited for its disk, no answer is due.
+        // If the request was abandoned while this node was still waiting for its disk, no response
+        // is due.
         let is_abandoned = ending.answer.is_none() && at >= ending.until + OTHERS_MAX * 2;
         if is_abandoned || ending.exit_at.is_some_and(|exit_at| at >= exit_at) {
             (self.forgets, self.asked_to_stop) = (true, true);
@@ -251,7 +255,7 @@ impl Service {
     }
 }
 
-/// Why the first step does not lead to the second.
+/// Returns the first objection to proceeding to the second step.
 fn objection(replies: &Replies) -> Option<Problem> {
     let unclear = |node: &String| {
         let what = format!("{node} does not answer, or runs an earlier version of qctl");

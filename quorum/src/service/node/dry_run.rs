@@ -1,7 +1,8 @@
-//! A change that is judged and not made.
+//! Dry runs: a change is validated but not applied.
 //!
-//! It takes the way of the real change, including the questions to the nodes, up to the point where that is sent to the owner. From
-//! there on another thread judges it on a picture of this node.
+//! A dry run follows the path of a real change, including the preflight checks, up to the point
+//! where the change would be sent to the owner. Another thread then evaluates it on a snapshot of
+//! this node.
 
 use super::configuring::{aside, outlook};
 use super::{Service, clock};
@@ -9,33 +10,33 @@ use crate::service::admin::{Ask, Problem};
 use crate::service::requests::{CheckStep, Checked, DRY_RUN};
 use quorum_core::change::{Change, Verb};
 
-/// Marks a request whose path has lost its prefix.
+/// The query parameter that marks a dry run once the prefix has been stripped from its path.
 const MARK: &str = "dry-run";
 
-/// Does its path ask for a dry run?
+/// Returns whether the request's path asks for a dry run.
 pub(super) fn is_asked(ask: &Ask) -> bool {
     ask.path.starts_with(DRY_RUN)
 }
 
-/// The request with the path of the change itself, marked as a dry run.
+/// Strips the dry-run prefix from the request's path, and marks the request as a dry run.
 pub(super) fn unwrapped(mut ask: Ask) -> Ask {
     ask.path = ask.path.split_off(DRY_RUN.len());
     ask.query.insert(MARK.to_owned(), String::new());
     ask
 }
 
-/// Must this request never be sent to the owner?
+/// Returns whether this request must never be sent to the owner.
 pub(super) fn only_looks(ask: &Ask) -> bool {
     ask.query.contains_key(MARK) || ask.is::<CheckStep>()
 }
 
 impl Service {
-    /// Answers with the plan of this change. `remarks` come from the nodes that were asked.
+    /// Replies with the plan of this change. `remarks` come from the preflight checks.
     pub(super) fn dry_run(&self, ask: Ask, mut change: Change, remarks: Vec<String>) {
         if ask.is::<CheckStep>() {
             return ask.reply.answer(Checked { remarks });
         }
-        // Nothing happens, so nothing needs consent.
+        // A dry run changes nothing, so it needs no confirmation.
         if let Verb::DeleteGroup { yes, .. }
         | Verb::ReleaseGroup { yes, .. }
         | Verb::EvictNode { yes, .. } = &mut change.verb

@@ -1,11 +1,12 @@
-//! A datagram travels over every network, and means nothing new when it has come over one of them: whoever answered each copy, over
-//! every network again, would talk four times as much on two networks, and wake every node for it.
+//! Drops duplicate datagrams. Each datagram is sent over every network, and only the first copy to
+//! arrive matters. Replying to each copy, again over every network, would quadruple the traffic on
+//! two networks and wake every node for it.
 
 use crate::service::comms::Beat;
 use quorum_core::ids::NodeNumber;
 use std::collections::{BTreeMap, VecDeque};
 
-/// So many are remembered of each node: what it says within half a second.
+/// Number of datagrams remembered per node: as many as it sends in half a second.
 const REMEMBERED: usize = 16;
 
 /// The last datagrams of each node.
@@ -13,7 +14,8 @@ const REMEMBERED: usize = 16;
 pub(super) struct Duplicates(BTreeMap<NodeNumber, VecDeque<Vec<u8>>>);
 
 impl Duplicates {
-    /// Has this one come before? Each is numbered by its sender, so no two say the same.
+    /// Records a datagram, and returns whether it has arrived before. Senders number their
+    /// datagrams, so distinct ones never have the same bytes.
     pub(super) fn has_come(&mut self, beat: &Beat) -> bool {
         let last = self.0.entry(beat.from).or_default();
         if last.contains(&beat.bytes) {

@@ -1,7 +1,8 @@
-//! The event `group-failed`: a group that is wanted does not run, and the cluster has stopped trying.
+//! The `group-failed` event: a group that should run does not, and the cluster has stopped trying.
 //!
-//! That happens in two ways. The owner gives up moving the group, which is in the log and so in every
-//! journal. Or its resources may not move it (`restart=stay`), which only its node knows.
+//! This happens in two ways. Either the owner gives up moving the group, which is recorded in the
+//! log and so in every journal, or the group's resources do not allow a move (`restart=stay`),
+//! which only its node knows.
 
 use super::{Service, telling};
 use crate::service::events::Happening;
@@ -17,7 +18,7 @@ fn failed(group: &str, why: &str) -> Happening {
     telling::happening(KIND, &[group], format!("{group} has failed: {why}"))
 }
 
-/// The event, if this effect marks a group as failed.
+/// Returns the event if this effect marks a group as failed.
 pub(super) fn of_effect(transaction: &Transaction, effect: &Effect) -> Option<Happening> {
     let Effect::Set(key, why) = effect else {
         return None;
@@ -31,7 +32,8 @@ pub(super) fn of_effect(transaction: &Transaction, effect: &Effect) -> Option<Ha
 }
 
 impl Service {
-    /// The event, if the group stays on this node although all of it that could run has failed.
+    /// Returns the event if the group stays on this node although all its runnable resources have
+    /// failed.
     pub(super) fn failure_here(&self, group: &str) -> Option<Happening> {
         let report = self.node.states().get(&self.me)?.groups.get(group)?;
         let is_up = |state: &State| matches!(state, State::Online | State::Starting);

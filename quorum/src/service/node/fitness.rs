@@ -1,13 +1,15 @@
-//! Which groups this node cannot run, since something is missing here: a unit of systemd, an agent, a link, a disk.
+//! Determines which groups this node cannot run because a prerequisite is missing, such as a
+//! systemd unit, an agent, a link or a disk.
 //!
 //! ```text
 //!   the groups ────────────────────┐
-//!   the kernel: links, addresses ──┼──► a thread of its own looks ──► the groups that cannot run here, each with the reason
-//!   the kernel: files that appear ─┘
+//!   the kernel: links, addresses ──┼──► checker thread ──► the groups that cannot run here,
+//!   the kernel: files that appear ─┘                       each with the reason
 //! ```
 //!
-//! What is missing may come back at any moment, and then the group may have nowhere else to go. So a look follows each change of the
-//! host at once. The looks in between are for what the kernel does not report.
+//! A missing prerequisite may return at any moment, and its group may have no other node to run on.
+//! Each change of the host therefore triggers an immediate check. Periodic checks cover what the
+//! kernel does not report.
 
 mod disk;
 mod files;
@@ -24,24 +26,24 @@ use std::sync::mpsc::{Sender, channel};
 use std::thread;
 use std::time::Duration;
 
-/// The types of resources that the kernel knows all about.
+/// The resource types that can be checked by asking only the kernel.
 const ADDRESS: &str = "address";
 const FILESYSTEM: &str = "filesystem";
 
-/// What is missing is looked for this often, even if nothing is reported.
+/// Interval at which missing prerequisites are rechecked, even if no change is reported.
 const MISSING_AGAIN: Duration = Duration::from_secs(5);
 
-/// What is to be looked at.
+/// An event for the checker thread.
 enum Look {
-    /// The database has these groups now.
+    /// The groups in the database have changed.
     Groups(String, String, Box<Views>),
     /// An interface or an address has changed.
     Networks,
-    /// A file has come where something is looked for, or has gone.
+    /// A file has appeared or disappeared in a watched directory.
     Files,
-    /// This group has just failed here, perhaps since something is missing.
+    /// This group has just failed here, perhaps because a prerequisite is missing.
     Failed(String),
-    /// Nobody wants to know any more.
+    /// The thread must exit.
     End,
 }
 
@@ -51,21 +53,23 @@ pub(super) struct Fitness {
 }
 
 impl Fitness {
-    /// `tell` hears which groups this node cannot run, each with the reason, whenever that changes.
+    /// Starts the checker. `notify` receives the groups that this node cannot run, each with the
+    /// reason, whenever they change.
     pub(super) fn start(
         tell: impl Fn(BTreeMap<String, String>) + Send + 'static,
     ) -> io::Result<Self> {
         Self::with_interval(MISSING_AGAIN, tell)
     }
 
-    /// The same, and what is missing is looked for at this interval even if the kernel reports nothing.
+    /// Like `start`, with the interval at which missing prerequisites are rechecked even if the
+    /// kernel reports nothing.
     fn with_interval(
         interval: Duration,
         tell: impl Fn(BTreeMap<String, String>) + Send + 'static,
     ) -> io::Result<Self> {
         let (looks, orders) = channel();
         let to = looks.clone();
-        // A host that reports no files is looked at now and then.
+        // If files cannot be watched, only the periodic checks notice them.
         let files = Files::watch(move || to.send(Look::Files).is_ok()).ok();
         thread::Builder::new()
             .name("fitness".into())
@@ -76,7 +80,7 @@ impl Fitness {
         })
     }
 
-    /// The database has these groups now.
+    /// Passes the database's current groups to the checker.
     pub(super) fn know(&mut self, cluster: &str, node: &str, views: &Views) {
         if views.groups.changed_since(&self.known).is_empty() {
             return;
@@ -87,7 +91,7 @@ impl Fitness {
         let _ended = self.looks.send(Look::Groups(cluster, node, views));
     }
 
-    /// To be called when an interface of this host has changed, or an address.
+    /// Returns a callback to invoke when an interface or an address of this host changes.
     pub(super) fn of_networks(&self) -> impl Fn() + Send + 'static {
         let looks = self.looks.clone();
         move || {
@@ -95,7 +99,7 @@ impl Fitness {
         }
     }
 
-    /// A resource of this group has failed here.
+    /// Rechecks a group after one of its resources has failed on this node.
     pub(super) fn has_failed(&self, group: &str) {
         let _ended = self.looks.send(Look::Failed(group.to_owned()));
     }
@@ -111,11 +115,12 @@ impl Drop for Fitness {
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Part {
     place: Place,
-    /// Whatever it lacks may come with another resource of its group, as a volume does that the group itself activates.
+    /// Whether another resource of the group may provide what this one lacks, such as a volume that
+    /// the group itself activates.
     is_brought: bool,
 }
 
-/// What may not run on this node is nothing to be ready for.
+/// Returns the resources to check, skipping groups that may not run on this node.
 fn parts(cluster: &str, node: &str, views: &Views) -> Vec<Part> {
     let may_run = |group: &&Group| {
         (group.only.is_empty() || group.only.iter().any(|one| one == node)) && !group.deleting
@@ -141,8 +146,8 @@ fn parts(cluster: &str, node: &str, views: &Views) -> Vec<Part> {
     parts.collect()
 }
 
-/// Can what this resource uses come with one that is online before it? A disk can, and whatever a type of others looks for. An address
-/// brings nothing.
+/// Returns whether a dependency of this resource may provide what the resource uses. That applies
+/// to disks, and to anything that a third-party type needs. An address provides nothing.
 fn is_brought(group: &Group, resource: &Resource) -> bool {
     let uses_files = [FILESYSTEM, "program"].contains(&resource.kind.as_str());
     if !uses_files || resource.is_on_quorum_disk() {

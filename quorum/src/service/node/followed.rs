@@ -1,11 +1,13 @@
-//! Local files that travel with a resource whose program knows no cluster.
+//! Local files that follow a resource from node to node, for programs that are not cluster-aware.
 //!
 //! ```text
-//!   it runs here ──looks──► they have changed ──► the database ──► laid down before it starts on another node
+//!   resource runs here ──scan──► files changed ──► database ──► restored on the next node
 //! ```
 //!
-//! Each node remembers which state of the files it had last. So it knows who has changed them since: people here, or the cluster.
-//! When both have, the cluster's state counts, and what was here stays beside it under another name. Nothing is merged.
+//! The files are restored before the resource starts. Each node stores the last state of the files
+//! that it had as a baseline, which shows whether a local user or the cluster has changed them
+//! since. If both have, the cluster's state wins, and the local files are kept under another name.
+//! Nothing is merged.
 
 mod attributes;
 mod packed;
@@ -24,36 +26,37 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::Duration;
 
-/// From one look at the files to the next.
+/// Interval between scans of the files.
 const AGAIN: Duration = Duration::from_secs(5);
 
-/// A resource with files, which runs on this node.
+/// A resource that runs on this node and has followed files.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Followed {
     group: String,
     resource: String,
     paths: Vec<String>,
-    /// What the database has.
+    /// The packed files in the database.
     kept: Option<Vec<u8>>,
 }
 
 impl Followed {
-    /// Where this node remembers the last state that it had.
+    /// Returns the path of this node's baseline for the resource.
     fn note(&self, folder: &Path) -> PathBuf {
         folder.join(format!("{}.{}", self.group, self.resource))
     }
 }
 
-/// What the service hears.
+/// The result of a scan, for the service.
 #[derive(Debug)]
 pub(super) enum Noticed {
-    /// The files of this resource are others than those that the database has.
+    /// The resource's files differ from those in the database.
     Changed {
         group: String,
         resource: String,
         files: Vec<u8>,
     },
-    /// They cannot travel, with the reason for people; none when they can again.
+    /// The files cannot be replicated, for the given reason. `None` means that the error has
+    /// cleared.
     Trouble {
         group: String,
         resource: String,
@@ -68,7 +71,7 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    /// `folder` is where this node remembers what it had.
+    /// Starts the scanning thread. `dir` is where this node stores its baselines.
     pub(super) fn start(
         folder: PathBuf,
         tell: impl Fn(Noticed) + Send + 'static,
@@ -90,7 +93,7 @@ impl Follower {
         files.note(&self.folder)
     }
 
-    /// These run here now.
+    /// Sets the resources that currently run on this node.
     fn know(&mut self, all: Vec<Followed>) {
         if all != self.known {
             self.known.clone_from(&all);
@@ -100,7 +103,7 @@ impl Follower {
 }
 
 impl Service {
-    /// The files of this resource, if it has some.
+    /// Returns the followed files of this resource, if it has any.
     fn files_of(&self, group: &str, name: &str) -> Option<Followed> {
         let resource = self.node.views().groups.get(group)?.resources.get(name)?;
         if resource.follows.is_empty() {
@@ -119,21 +122,21 @@ impl Service {
         })
     }
 
-    /// How a resource is on this node.
+    /// Returns a resource's state on this node.
     pub(super) fn state_here(&self, unit: &Unit) -> Option<&State> {
         let report = self.node.states().get(&self.me)?.groups.get(&unit.group)?;
         let is_it = report.assignment == unit.assignment;
         report.resources.get(&unit.resource).filter(|_| is_it)
     }
 
-    /// Does a resource of this group have files that travel with it?
+    /// Returns whether any resource of this group has followed files.
     pub(super) fn has_files(&self, group: &str) -> bool {
         let group = self.node.views().groups.get(group);
         let mut resources = group.into_iter().flat_map(|group| group.resources.values());
         resources.any(|one| !one.follows.is_empty())
     }
 
-    /// Has an eye on the files of all that is online here.
+    /// Watches the files of all resources that are online on this node.
     pub(super) fn follow_files(&mut self) {
         let Some(here) = self.node.states().get(&self.me) else {
             return;
@@ -149,7 +152,7 @@ impl Service {
 
     pub(super) fn files_seen(&mut self, seen: Noticed) {
         match seen {
-            // It is told again until the database has them.
+            // Safe to skip: the change is reported again until the database has the files.
             Noticed::Changed { .. } if self.people.is_asking() => {}
             Noticed::Changed {
                 group,
@@ -180,7 +183,7 @@ impl Service {
                 let Some(report) = here.and_then(|here| here.groups.get(&group)) else {
                     return;
                 };
-                // Whoever looks at the resource sees it, on any node.
+                // Make the message part of the resource's status, which every node shows.
                 let text = why.map(|why| format!("its files do not travel: {why}"));
                 let unit = Unit {
                     assignment: report.assignment,
@@ -193,7 +196,8 @@ impl Service {
         }
     }
 
-    /// Hands an order on. What has files starts when they are in place: a slow disk holds up nothing else.
+    /// Forwards an order to the monitor. A resource with followed files starts once another thread
+    /// has restored them, so a slow disk delays nothing else.
     pub(super) fn order_monitor(&mut self, order: Order) {
         if let Order::Start(unit, _) | Order::Stop(unit, _) = &order {
             self.publish_rights_before_order();
@@ -216,7 +220,7 @@ impl Service {
         });
     }
 
-    /// It starts, if that is still wanted.
+    /// Starts the resource after its files have been restored, if it should still start.
     pub(super) fn laid(&mut self, order: Order, laid: Result<Option<String>, String>) {
         let Order::Start(unit, _) = &order else {
             return;
@@ -271,7 +275,7 @@ fn look(folder: &Path, changes: &Receiver<Vec<Followed>>, tell: &dyn Fn(Noticed)
                     files,
                 }),
                 Err(why) => {
-                    // Once is enough.
+                    // Report each error only once.
                     if troubles.insert(note, why.clone()).as_ref() != Some(&why) {
                         tell(Noticed::Trouble {
                             group: one.group.clone(),

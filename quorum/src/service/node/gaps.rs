@@ -1,7 +1,8 @@
-//! Checks what this member would need as the owner: the quorum disks, and the other members.
+//! Checks that this member can reach what it would need as the owner: the quorum disks and the
+//! other members.
 //!
-//! What it does not reach goes out with its state, so `status`, the forecasts and the choice of the
-//! next owner know it on every node.
+//! Anything unreachable is published as a gap in the node's state, so that `status`, the forecasts
+//! and the choice of the next owner take it into account on every node.
 
 use super::Service;
 use super::disks::Finder;
@@ -19,19 +20,21 @@ use std::time::Duration;
 
 const LOOK: Duration = Duration::from_millis(250);
 
-/// A shorter failure is not reported. It is longer than the owner needs to record a lost node.
+/// Minimum duration of a failure that is reported. It exceeds the time that the owner needs to
+/// record a lost node.
 const FAILURE_MIN: Duration = Duration::from_secs(4);
 
-/// All members together probe a shared disk about this often, so a larger cluster is no larger load.
+/// Approximate interval between probes of a shared disk by all members together, so that the load
+/// does not grow with the cluster.
 const PROBE_PAUSE_PER_NODE: Duration = Duration::from_secs(2);
 const PROBE_PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 pub(super) struct Gaps {
     looks_at: Instant,
-    /// Since when each of these members has not been reached.
+    /// The unreachable members, each with the time at which it became unreachable.
     unreached: BTreeMap<NodeNumber, Instant>,
-    /// By the world-wide names of the shared disks.
+    /// The probes of the shared disks, by world-wide name.
     probes: BTreeMap<String, Probe>,
     found: BTreeMap<Gap, String>,
 }
@@ -45,10 +48,10 @@ impl Gaps {
 
 /// Asks one shared disk for its identity, which needs no reservation and disturbs none.
 struct Probe {
-    /// When the next question is due, or when the open one was asked.
+    /// When the next probe is due, or when the running one started.
     asks_at: Instant,
     answer: Option<Receiver<Result<(), String>>>,
-    /// When the first of the failed questions was asked, and why it failed.
+    /// The start time and the error of the first of the consecutive failed probes.
     failure: Option<(Instant, String)>,
 }
 
@@ -73,7 +76,8 @@ impl Probe {
             None if at >= self.asks_at => {
                 let ((sender, answer), finder, place) = (channel(), finder(), place.clone());
                 let ask = move || drop(sender.send(finder.probe(&place)));
-                // Without a thread the channel closes, and the next question follows the pause.
+                // If the thread cannot be spawned, the channel closes, and the next probe follows
+                // after the pause.
                 drop(
                     std::thread::Builder::new()
                         .name("disk-probe".into())
@@ -92,7 +96,7 @@ impl Probe {
 }
 
 impl Service {
-    /// Keeps the report of this node's gaps current. Only a member has any.
+    /// Updates the report of this node's gaps. Only members have gaps.
     pub(super) fn mind_gaps(&mut self) {
         let at = now();
         if at < self.gaps.looks_at {

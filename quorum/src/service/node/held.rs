@@ -1,11 +1,13 @@
-//! The groups that people have taken into their own hands, as files: the workers of their resources look there before each check.
+//! Marker files for the groups that an operator has put on hold. The workers of their resources
+//! consult these files before each check.
 
 use std::collections::BTreeSet;
 use std::fs::{File, create_dir_all, read_dir, remove_file};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 
-/// A file of its name for each held group. They outlive the service, as the workers do.
+/// A directory with one file per held group, named after the group. Like the workers, the files
+/// outlive the service.
 #[derive(Debug)]
 pub(super) struct Held {
     folder: PathBuf,
@@ -21,7 +23,7 @@ impl Held {
         Ok(Self { folder, groups })
     }
 
-    /// From now on these are held.
+    /// Replaces the set of held groups.
     pub(super) fn keep(&mut self, groups: BTreeSet<String>) -> io::Result<()> {
         for group in groups.difference(&self.groups) {
             File::create(self.folder.join(group))?;

@@ -1,7 +1,7 @@
-//! What several nodes are asked for somebody who waits.
+//! Tracks queries that are sent to several nodes on behalf of a waiting client.
 //!
 //! ```text
-//!   a request ──► a message with a ticket to every member ──► each looks on a thread of its own ──► answers ──► the reply
+//!   request ─► message with a ticket to each member ─► work on a thread ─► replies ─► response
 //! ```
 
 use crate::host::now;
@@ -12,42 +12,44 @@ use quorum_core::node::Message;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A question or its answer is lost while a connection is still being made, as it is just after a node has joined.
+/// Interval at which a query is repeated. A query or its reply can be lost while a connection is
+/// being established, such as just after a node has joined.
 const REPEAT_EVERY: Duration = Duration::from_secs(1);
 
-/// Somebody who waits.
+/// One query, with the client request that waits for it.
 #[derive(Debug)]
 struct Inquiry<T> {
     ask: Ask,
     until: Instant,
     waits_for: BTreeSet<NodeNumber>,
     answers: BTreeMap<NodeNumber, T>,
-    /// The question, if it may be repeated, and when it is.
+    /// The message and the time of its next repetition, if it may be repeated.
     repeats: Option<(Message, Instant)>,
 }
 
-/// All who wait for answers of one kind.
+/// All pending queries of one kind.
 #[derive(Debug, Default)]
 pub(super) struct Inquiries<T> {
     last: u64,
     open: BTreeMap<u64, Inquiry<T>>,
 }
 
-/// What has come of an inquiry.
+/// The outcome of a query.
 pub(super) struct Outcome<T> {
     pub(super) ask: Ask,
     pub(super) answers: BTreeMap<NodeNumber, T>,
-    /// These nodes have not answered in time.
+    /// The nodes that did not reply in time.
     pub(super) silent: BTreeSet<NodeNumber>,
 }
 
 impl<T> Inquiries<T> {
-    /// Does nobody wait?
+    /// Returns whether no query is pending.
     pub(super) fn is_empty(&self) -> bool {
         self.open.is_empty()
     }
 
-    /// These nodes are asked, and may take so long: the ticket by which they answer.
+    /// Registers a query to these nodes with a timeout, and returns the ticket that identifies
+    /// their replies.
     pub(super) fn begin(
         &mut self,
         ask: Ask,
@@ -66,14 +68,15 @@ impl<T> Inquiries<T> {
         self.last
     }
 
-    /// This question changes nothing, so it is repeated until it is answered.
+    /// Has a query repeated until it is answered. The query must have no side effects.
     pub(super) fn repeat(&mut self, ticket: u64, question: Message) {
         if let Some(inquiry) = self.open.get_mut(&ticket) {
             inquiry.repeats = Some((question, now() + REPEAT_EVERY));
         }
     }
 
-    /// The questions that are due again, each with the other nodes that have not answered it.
+    /// Returns the queries that are due to be repeated, each with the other nodes that have not
+    /// replied.
     pub(super) fn due(&mut self, me: NodeNumber) -> Vec<(Vec<NodeNumber>, Message)> {
         let again = |one: &mut Inquiry<T>| {
             let (question, at) = one.repeats.as_mut().filter(|(_, at)| now() >= *at)?;
@@ -84,7 +87,7 @@ impl<T> Inquiries<T> {
         self.open.values_mut().filter_map(again).collect()
     }
 
-    /// A node has answered.
+    /// Records a node's reply.
     pub(super) fn came(&mut self, from: NodeNumber, ticket: u64, answer: T) {
         if let Some(inquiry) = self.open.get_mut(&ticket)
             && inquiry.waits_for.remove(&from)
@@ -93,20 +96,20 @@ impl<T> Inquiries<T> {
         }
     }
 
-    /// Nobody waits for any other node than these any more.
+    /// Stops waiting for all nodes except these.
     pub(super) fn wait_only_for(&mut self, nodes: &BTreeSet<NodeNumber>) {
         for one in self.open.values_mut() {
             one.waits_for.retain(|node| nodes.contains(node));
         }
     }
 
-    /// Who has not answered yet, by its ticket.
+    /// Returns each ticket with the nodes that have not replied yet.
     pub(super) fn unanswered(&self) -> impl Iterator<Item = (u64, &BTreeSet<NodeNumber>)> {
         let open = self.open.iter();
         open.map(|(ticket, one)| (*ticket, &one.waits_for))
     }
 
-    /// Those for which every node has answered, or no time is left.
+    /// Removes and returns the queries that have all their replies or have timed out.
     pub(super) fn over(&mut self) -> Vec<Outcome<T>> {
         let at = now();
         let is_over = |_: &u64, one: &mut Inquiry<T>| one.waits_for.is_empty() || at >= one.until;

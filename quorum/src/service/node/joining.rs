@@ -1,4 +1,4 @@
-//! A new node joins: what it says, and what it is told.
+//! Handles join requests: what a new node sends, and what it gets in reply.
 
 use super::looks::no_such;
 use super::people::{Waiting, Whom};
@@ -13,48 +13,48 @@ use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// What a new node says, beside its key.
+/// What a new node sends in addition to its key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct JoinRequest {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Where it listens for heartbeats.
+    /// The addresses on which the node listens for heartbeats.
     pub addresses: Vec<SocketAddr>,
 }
 
-/// The same from a machine that has a place in a cluster, which does not work any more.
+/// The join request of a machine whose seat in a cluster no longer works.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RejoinRequest {
-    /// What every new node says.
+    /// The fields that every new node sends.
     #[serde(flatten)]
     pub request: JoinRequest,
-    /// The id of its cluster: no other one takes it.
+    /// The id of the machine's cluster. Any other cluster refuses the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub belongs_to: Option<String>,
 }
 
-/// How the refusal begins then.
+/// The start of the refusal for a machine that belongs to another cluster.
 pub const OTHER_CLUSTER: &str = "this machine belongs to another cluster";
 
-/// What a new node is told.
+/// The reply to an accepted join request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Admission {
     /// The cluster's id.
     pub cluster: String,
-    /// Its name.
+    /// The cluster's name.
     pub name: String,
     /// The new node's number.
     pub node: u8,
     /// The world-wide name of the quorum disk.
     pub wwid: String,
-    /// How the node that was asked names the disk.
+    /// The disk's name on the inviting node.
     pub disk: String,
-    /// The bytes of the disk that the log has.
+    /// The byte range of the log on the disk.
     #[serde(default)]
     pub log_bytes: Option<(u64, u64)>,
     /// `pr` or `scsi2`.
     pub mode: String,
-    /// The set of times.
+    /// The timing profile.
     pub profile: String,
     /// The other nodes.
     pub nodes: Vec<Known>,
@@ -63,18 +63,18 @@ pub struct Admission {
 /// Another node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Known {
-    /// Its number.
+    /// The node's number.
     pub number: u8,
-    /// What it is known by.
+    /// The fingerprint of the node's key.
     pub fingerprint: String,
-    /// Where it is reached.
+    /// The node's addresses.
     pub addresses: Vec<SocketAddr>,
 }
 
-/// The last lease of a node that was evicted is over by then.
+/// Time within which the last lease of an evicted node expires.
 const EVICTED_MAX: Duration = Duration::from_secs(20);
 
-/// A new node whose name belongs still to one that was evicted a moment ago: mostly to itself.
+/// A joiner whose name still belongs to a node that was just evicted, usually the same machine.
 #[derive(Debug)]
 pub(super) struct Early {
     guest: Guest,
@@ -83,7 +83,7 @@ pub(super) struct Early {
 }
 
 impl Service {
-    /// Makes an invitation. The others need not know of it.
+    /// Creates an invitation. The other nodes need not know about it.
     pub(super) fn invite(&mut self, ask: Ask, invite: Invite) {
         if let Some(node) = &invite.replaces
             && !self.node.views().nodes.contains_key(node)
@@ -113,7 +113,7 @@ impl Service {
         }
     }
 
-    /// A new node has shown a good invitation.
+    /// Handles a joiner that has presented a valid invitation.
     pub(super) fn welcome(&mut self, guest: Guest) {
         let guest = self.unless_too_old(guest);
         let Some(guest) = guest.and_then(|guest| self.unless_witness(guest)) else {
@@ -141,7 +141,7 @@ impl Service {
         self.admit();
     }
 
-    /// Asks the owner for new nodes, as soon as their names are free.
+    /// Asks the owner to admit each waiting joiner as soon as its name is free.
     pub(super) fn admit(&mut self) {
         let nodes = &self.node.views().nodes;
         let is_evicted = |name: &String| nodes.get(name).is_some_and(|node| node.evicted);
@@ -155,7 +155,7 @@ impl Service {
         }
     }
 
-    /// It becomes a node by a change like any other.
+    /// Submits a joiner's admission, which is an ordinary change.
     fn ask_to_admit(&mut self, guest: Guest, request: JoinRequest) {
         let replaced = self.net.invitations.replaced_by(guest.fingerprint());
         let verb = Verb::AdmitNode {
@@ -172,7 +172,8 @@ impl Service {
         self.node.ask(clock(), ticket, request);
     }
 
-    /// What a node that was just admitted has to know; none when this node's copy does not have it yet.
+    /// Returns the reply for a newly admitted node, or `None` if the local replica does not list it
+    /// yet.
     pub(super) fn admission(&self, name: &str) -> Option<Admission> {
         let views = self.node.views();
         let node = views.nodes.get(name)?.number;

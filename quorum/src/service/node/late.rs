@@ -1,16 +1,18 @@
-//! Changes that nobody waits for any more, since no owner has answered in time.
+//! Changes whose client has stopped waiting because no owner replied in time.
 //!
-//! The quorum disk did not respond, or this machine was cut off. Whoever asked has been told so, and expects the change to be made. So this
-//! node goes on asking with the same id, which is answered once, and the journal reports the answer.
+//! The quorum disk did not respond, or this machine was cut off. The client has been informed, and
+//! expects the change to be applied later. This node therefore keeps retrying with the same id,
+//! which is answered only once, and logs the outcome in the journal.
 
 use super::{Service, telling};
 use quorum_core::node::Answer;
 
-/// More of them are not kept: whoever asks so often in vain asks again anyway.
+/// Maximum number of late changes that are kept. A client that times out this often will retry
+/// anyway.
 pub(super) const LATE_MAX: usize = 256;
 
 impl Service {
-    /// Reports what has become of such a change.
+    /// Logs the outcome of a late change.
     pub(super) fn answer_late(&self, command: &str, answer: &Answer) {
         let became = match answer {
             Answer::Done { changed: true, .. } => "is made now".to_owned(),
@@ -23,7 +25,7 @@ impl Service {
         self.journal.tell(telling::late_change(command, &became));
     }
 
-    /// The service ends, and nobody asks for these changes any more.
+    /// Logs that the late changes are abandoned because the service is exiting.
     pub(super) fn leave_late(&self) {
         for command in self.people.late() {
             let became = "is not asked for any more, since the service of this node ends: see whether it was made, and type it again";
@@ -32,7 +34,7 @@ impl Service {
     }
 }
 
-/// What somebody has typed to ask for this.
+/// Reconstructs the command that the user typed for this request.
 pub(super) fn command(who: &str, path: &str) -> String {
     let names: Vec<&str> = path.trim_matches('/').split('/').collect();
     let command = match names.as_slice() {

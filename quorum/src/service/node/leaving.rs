@@ -1,6 +1,8 @@
-//! A machine that has left its cluster, or was evicted, forgets it: then it may join again, or another one.
+//! Lets a machine that has left its cluster, or was evicted, forget that cluster, so that it can
+//! rejoin or join another.
 //!
-//! Nothing is deleted. What it knew is renamed, and the serials of its keys stay in force.
+//! Nothing is deleted. The state files are renamed, and the serial numbers of the machine's keys
+//! stay in effect.
 
 use super::{Places, Seat, Service, clock};
 use crate::host::now;
@@ -18,16 +20,17 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-/// What a former member knew, in its state folder.
+/// The files in the state directory that tie a machine to its cluster.
 const KNOWN: [&str; 3] = ["seat.json", "database", "database.last"];
 
-/// The ending of what is set aside.
+/// The extension of files that are set aside.
 const LEFT: &str = "left";
 
-/// The exit code of what may work in a moment.
+/// Exit code for a temporary failure.
 const NOT_YET: u8 = 2;
 
-/// What this machine had set aside before it forgot a cluster. So it can have that one's place back.
+/// A list of the files that existed before this machine forgot a cluster, so that its seat in that
+/// cluster can be restored.
 #[derive(Debug)]
 pub struct SetAside {
     places: Places,
@@ -35,10 +38,10 @@ pub struct SetAside {
 }
 
 impl SetAside {
-    /// Looks what is set aside so far.
+    /// Records which files have been set aside so far.
     ///
     /// # Errors
-    /// The state folder cannot be read.
+    /// When the state directory cannot be read.
     pub fn so_far(places: &Places) -> io::Result<Self> {
         Ok(Self {
             places: places.clone(),
@@ -46,11 +49,11 @@ impl SetAside {
         })
     }
 
-    /// Takes back what was set aside since, if nothing has taken its place, and the machine may return there: it has left by
-    /// itself. True, if so.
+    /// Restores the files that have been set aside since, provided that the machine has no new seat
+    /// and may return because it left voluntarily. Returns whether they were restored.
     ///
     /// # Errors
-    /// Its files cannot be read or renamed.
+    /// When the files cannot be read or renamed.
     pub fn take_back(self) -> io::Result<bool> {
         let state = &self.places.state;
         if Seat::read(state)?.is_some() {
@@ -88,10 +91,11 @@ fn entries(folder: &Path) -> io::Result<BTreeSet<PathBuf>> {
     entries.map(|entry| Ok(entry?.path())).collect()
 }
 
-/// Does the own copy of a machine whose service does not run say that it is no node any more?
+/// Returns whether the local replica shows that this machine is no longer a node. For use while the
+/// service is not running.
 ///
 /// # Errors
-/// When it cannot be read.
+/// When the replica cannot be read.
 pub fn is_out(places: &Places, seat: &Seat) -> io::Result<bool> {
     let Some(copy) = store::look(&places.state, seat.id())? else {
         return Ok(false);
@@ -101,10 +105,11 @@ pub fn is_out(places: &Places, seat: &Seat) -> io::Result<bool> {
     Ok(has_left(&views, seat.number(), &fingerprint))
 }
 
-/// Forgets the cluster on such a machine.
+/// Forgets the cluster if the local replica shows that this machine is no longer a node. For use
+/// while the service is not running.
 ///
 /// # Errors
-/// When its files cannot be read or renamed.
+/// When the files cannot be read or renamed.
 pub fn forget_if_left(places: &Places, seat: &Seat) -> io::Result<bool> {
     let left = is_out(places, seat)?;
     if left {
@@ -113,21 +118,22 @@ pub fn forget_if_left(places: &Places, seat: &Seat) -> io::Result<bool> {
     Ok(left)
 }
 
-/// What the others know this machine by. Without its key they know it no more.
+/// Returns this machine's fingerprint. Without a key it is empty, and matches no node.
 fn fingerprint(places: &Places) -> io::Result<String> {
     let identity = Identity::open(&places.config).map_err(io::Error::other)?;
     let fingerprint = identity.map(|identity| identity.fingerprint().to_string());
     Ok(fingerprint.unwrap_or_default())
 }
 
-/// Does the database say that this machine is no node any more? Another one may have its number.
+/// Returns whether the database shows that this machine is no longer a node. Another machine may
+/// have its number now.
 fn has_left(views: &Views, me: NodeNumber, fingerprint: &str) -> bool {
     let is_given = views.nodes.values().any(|node| node.number == me);
     let own = views.own(me, fingerprint);
     is_given && own.is_none_or(|own| own.leaving || own.evicted)
 }
 
-/// Renames what a former member knew.
+/// Renames the state files of a former member.
 ///
 /// # Errors
 /// When a file cannot be renamed.
@@ -142,7 +148,7 @@ pub fn set_aside(state: &Path) -> io::Result<()> {
 }
 
 impl Service {
-    /// Somebody wants this machine to belong to no cluster. It has to be out of this one already.
+    /// Handles a request to forget the cluster. The machine must already be out of it.
     pub(super) fn forget_cluster(&mut self, ask: Ask) {
         match self.refuse_to_forget() {
             Some(problem) => ask.reply.fail(problem),
@@ -154,7 +160,8 @@ impl Service {
         }
     }
 
-    /// Whoever has left takes part again in its service's next life. So that begins now, if it has.
+    /// Handles a request to return to the cluster. A node that has left rejoins in its service's
+    /// next incarnation, so its service restarts now.
     pub(super) fn return_to_cluster(&mut self, ask: Ask, wish: &ReturnToCluster) {
         if wish.from_disk {
             self.abandon_recovery();
@@ -172,19 +179,19 @@ impl Service {
         }
     }
 
-    /// What anybody is told on a machine that has left.
+    /// Returns the error for requests to a machine that has left.
     pub(super) fn left(&self) -> Problem {
         let what = format!("this machine has left the cluster {}", self.seat.name);
         let next = "to rejoin: qctl cluster start";
         Problem::new(code::REFUSED, what, next)
     }
 
-    /// Do the others say that this machine is no node any more?
+    /// Returns whether the other nodes say that this machine is no longer a node.
     pub(super) fn is_put_out(&self) -> bool {
         self.net.refused_by.is_any() && self.node.role(now()) == Role::Seeking
     }
 
-    /// What anybody is told then who wants to change something here.
+    /// Returns the error for change requests to an evicted machine.
     pub(super) fn put_out(&self) -> Problem {
         let cluster = &self.seat.name;
         let what = format!("the others say that this machine is no node of {cluster} any more");
@@ -217,11 +224,12 @@ impl Service {
             );
             return Some(Problem::new(NOT_YET, what, next));
         }
-        // What stands still here never gets its lease back.
+        // Groups that are frozen here will never get their lease back.
         self.node.end_groups(clock());
         let own = self.node.states().get(&self.me);
         let mut groups = own.into_iter().flat_map(|state| &state.groups);
-        // A group that cannot run here has no assignment, and nothing of it is here.
+        // A group that cannot run here is reported without an assignment, and has nothing running
+        // here.
         let runs = |report: &Report| {
             report.stage != GroupStage::Stopped && report.assignment != Position::START
         };

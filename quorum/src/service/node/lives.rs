@@ -1,8 +1,9 @@
-//! Which start of each other node's service is listened to, and whether two machines speak as one node.
+//! Tracks the accepted incarnation of each other node's service, and detects two machines that
+//! claim to be one node.
 //!
-//! A service that was started again has another life, and its last one is never heard again. Where both are heard, somebody has
-//! copied a machine with its key. Then the first one stays the node, and nobody listens to the other: granted a lease, it would
-//! run the node's groups a second time.
+//! A restarted service has a new incarnation, and its previous one never sends again. If both keep
+//! sending, a machine has been cloned together with its key. The first one then remains the node,
+//! and the clone is ignored: given a lease, it would run the node's groups a second time.
 
 use quorum_core::Instant;
 use quorum_core::ids::{Life, NodeNumber};
@@ -10,26 +11,29 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// Both have to speak for so long before that is told: datagrams of a life that has ended may come late.
+/// How long both incarnations must keep sending before a clone is reported. Datagrams of a previous
+/// incarnation may arrive late.
 const BOTH_FOR: Duration = Duration::from_secs(1);
 
-/// It is told again so often while it lasts.
+/// Interval at which the report is repeated while the clone persists.
 const TOLD_AGAIN: Duration = Duration::from_secs(600);
 
-/// A known clone replaces the node only after this many times the usual silence, so that a short
+/// A known clone replaces the node only after this multiple of the usual timeout, so that a short
 /// stall of either machine does not let it in.
 const CLONE_PATIENCE: u32 = 10;
 
-/// Who speaks.
+/// The classification of a datagram's sender.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Voice {
-    /// The node, as before.
+    /// The node's known incarnation.
     Known,
-    /// The node, since its service was started again.
+    /// A new incarnation of the node, whose service has restarted.
     Reborn,
-    /// Somebody else in its name, or the node itself too soon after its start. Nobody listens.
+    /// Another machine using the node's identity, or the node itself too soon after a restart. The
+    /// datagram is ignored.
     Other,
-    /// The same, and people have to know: this is where the node speaks, and the other one.
+    /// Like `Ignored`, but the operator must be notified. Holds the addresses of the node and of
+    /// the clone.
     Twin(SocketAddr, SocketAddr),
 }
 
@@ -38,11 +42,12 @@ struct Heard {
     life: Life,
     at: Instant,
     from: SocketAddr,
-    /// Another life, the first time that it spoke while this one did, and when that is told.
+    /// A competing incarnation, the time of its first datagram while this one was active, and when
+    /// to report it.
     other: Option<(Life, Instant, Instant)>,
 }
 
-/// The other nodes.
+/// The accepted incarnations of the other nodes.
 #[derive(Debug)]
 pub(super) struct Lives {
     silent_after: Duration,
@@ -50,7 +55,7 @@ pub(super) struct Lives {
 }
 
 impl Lives {
-    /// A life that was not heard for this long has ended.
+    /// Creates the tracker. An incarnation that sends nothing for `timeout` is considered gone.
     pub(super) const fn new(silent_after: Duration) -> Self {
         Self {
             silent_after,
@@ -58,7 +63,7 @@ impl Lives {
         }
     }
 
-    /// A datagram of this life has come from there.
+    /// Records a datagram from this incarnation and address, and classifies its sender.
     pub(super) fn hear(
         &mut self,
         at: Instant,

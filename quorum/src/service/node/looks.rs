@@ -1,4 +1,4 @@
-//! What is only looked at: this node answers at once, from what it knows.
+//! Read-only requests, which this node answers immediately from its own state.
 
 use super::people::only_root;
 use super::{Service, Status, clock, networks, secrets, view};
@@ -15,7 +15,7 @@ use quorum_core::placement::WhatIf;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Whoever follows events is looked at so often.
+/// Interval between checks that a client that follows events is still connected.
 const EVENT_LOOK: Duration = Duration::from_secs(1);
 
 impl Service {
@@ -54,7 +54,8 @@ impl Service {
         } else if ask.is::<GetCheck>() {
             self.survey(ask);
         } else if ask.is::<SeeDisk>() {
-            // Every node opens a disk by the name that was sent.
+            // Only operators may do this, because every node opens a disk by the name in the
+            // request.
             if ask.who.is_operator() {
                 self.who_sees(ask);
             } else {
@@ -76,7 +77,7 @@ impl Service {
         });
     }
 
-    /// Returns the work of making the status, for another thread.
+    /// Returns a closure that builds the status, to be run on another thread.
     pub(super) fn status(&self, now: Now) -> impl FnOnce() -> Status + Send + use<> {
         let (node, seat) = (self.node.picture(), self.seat.clone());
         let (proof, votes) = (self.disks.custody.proof(), self.votes());
@@ -132,7 +133,7 @@ impl Service {
         });
     }
 
-    /// What would come of a failure.
+    /// Replies with the predicted effect of a failure.
     fn plan(&self, ask: Ask) {
         let supposed = if ask.is::<PlanNodeFails>() {
             ask.read().and_then(|plan| self.node_fails(plan))
@@ -160,7 +161,7 @@ impl Service {
         }
     }
 
-    /// In words, and for the planner.
+    /// Returns the scenario of a node failure, as text and as input for the planner.
     fn node_fails(&self, plan: PlanNodeFails) -> Result<(String, WhatIf), Problem> {
         let node = plan.node;
         if !self.node.views().nodes.contains_key(&node) {

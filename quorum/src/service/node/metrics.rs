@@ -1,4 +1,5 @@
-//! What a monitoring system asks of a node: who owns the disk, and what is left before this node stops what it runs.
+//! A node's metrics for a monitoring system, such as disk ownership and the time left before the
+//! node stops its groups.
 
 pub use crate::service::documents::Metrics;
 
@@ -8,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 impl Service {
-    /// What finds them out, on any thread.
+    /// Returns a closure that computes the metrics on any thread.
     pub(super) fn metrics(&self, now: Now) -> impl FnOnce() -> Metrics + Send + use<> {
         let (status, lease) = (self.status(now), self.node.lease());
         let (proof, disk_round) = (self.disks.custody.proof(), self.disks.slowest_round());

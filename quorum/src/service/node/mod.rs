@@ -1,14 +1,15 @@
-//! The service of one node: a thread that owns the pure [`Node`], and carries out what that asks for.
+//! The service of one node: a thread that owns the pure [`Node`] and executes its outputs.
 //!
 //! ```text
-//!   network ─┐                                     ┌─► network
-//!   disk ────┤                                     ├─► contender, writer of the log
-//!   monitor ─┼─► mailbox ─► Node ─► outputs ───────┼─► monitor
-//!   people ──┤              (one thread)           ├─► people
-//!   time ────┘                                     └─► this node's copy, the journal
+//!   network ─┐                                   ┌─► network
+//!   disk ────┤                                   ├─► contender, log writer
+//!   monitor ─┼─► inbox ─► Node ─► outputs ───────┼─► monitor
+//!   clients ─┤            (one thread)           ├─► clients
+//!   time ────┘                                   └─► the local replica, the journal
 //! ```
 //!
-//! Nothing that a lease depends on waits here for a disk, a name server or a program: each of those has a thread of its own.
+//! Nothing that a lease depends on blocks on a disk, a name server or another program: each of
+//! those is handled by its own thread.
 
 mod access;
 mod adoption;
@@ -114,17 +115,19 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::Duration;
 
-/// What comes to the thread of the node.
+/// An event for the node's thread.
 enum Letter {
     Beat(BeatEvent),
     Record(RecordEvent),
-    /// From this slot of the quorum disks. With the news of a hold comes the right to write.
+    /// An update from a quorum disk's slot. An update that the disk is held comes with the right to
+    /// write.
     Disk(Slot, Box<custody::News>, Option<Ownership>),
-    /// The disk for this slot was looked for: by which name it is found here, or why it is not.
+    /// The result of searching for a slot's disk: its name on this host, or the error.
     DiskFound(Slot, Box<DiskPlace>, Result<String, String>),
-    /// For that node, and its question: why a disk is not seen here.
+    /// The result of a visibility query, with its requester and ticket: why the disk is not visible
+    /// here, if it is not.
     DiskSeen(NodeNumber, u64, Option<String>),
-    /// The quorum disk was asked then whether it is there.
+    /// The result of a probe of the quorum disk, with the time at which it started.
     QuorumDisk {
         asked: Instant,
         answers: bool,
@@ -134,27 +137,27 @@ enum Letter {
     Unfit(BTreeMap<String, String>),
     Files(Noticed),
     Guests(Box<guests::Report>),
-    /// From the thread that keeps this node's copies of that group.
+    /// An event from the thread that manages this node's copies of the named group.
     Copies(String, Box<copies::Note>),
-    /// The addresses that this host has by its own configuration.
+    /// The addresses from this host's own network configuration.
     Interfaces(Vec<OnHost>),
-    /// The files of a resource are in place, and it may start.
+    /// A resource's followed files have been restored, so it may start.
     Laid(Box<Order>, Result<Option<String>, String>),
     Ask(Box<Ask>),
-    /// What is wrong with a program that is told of events.
+    /// An alert has failed with this error.
     NotAlerted(String),
-    /// This node has looked at itself.
+    /// This node's self-check has finished.
     Looked(Box<Look>),
     /// The version and the memory of this machine have been read.
     Facts(pulse::Facts),
-    /// Which services of systemd this node has: for that node, and its question.
+    /// The result of this node's preflight check, with its requester and ticket.
     Had(NodeNumber, u64, Had),
-    /// This node's reply to a question is ready.
+    /// This node's reply to a peer query is ready.
     Replies(canvass::Asker, Vec<u8>),
     Stop,
 }
 
-/// A way to end the service from elsewhere, such as a signal handler's thread.
+/// A handle that stops the service from another thread, such as a signal handler's.
 #[derive(Clone, Debug)]
 pub struct Stopper(Sender<Letter>);
 
@@ -165,7 +168,7 @@ impl std::fmt::Debug for Letter {
 }
 
 impl Stopper {
-    /// Ends the service; what runs goes on under its lease.
+    /// Stops the service. Running groups continue under their lease.
     pub fn stop(&self) {
         let _ended = self.0.send(Letter::Stop);
     }
@@ -178,7 +181,7 @@ pub struct Service {
     node: Node,
     journal: Journal,
     alerts: Alerts,
-    /// The changes that were requested and are not answered yet.
+    /// The change requests that have not been answered yet.
     people: People,
 
     net: Net,
@@ -188,13 +191,13 @@ pub struct Service {
     callers: Callers,
     stored: Stored,
 
-    // Who this node is.
+    // This node's identity.
     seat: Seat,
     me: NodeNumber,
     identity: Arc<Identity>,
     times: ClusterTimes,
     started: Instant,
-    /// Its state folder.
+    /// The state directory.
     state: PathBuf,
 
     // The quorum disks.
@@ -203,23 +206,24 @@ pub struct Service {
     gaps: gaps::Gaps,
     hosting: hosting::Hosting,
 
-    // Changes of address.
-    /// Those that are to be elsewhere, and since when.
+    // Address changes.
+    /// Nodes whose address is changing, with the start time.
     moving: BTreeMap<NodeNumber, Instant>,
-    /// The others are yet to be told of its new addresses.
+    /// Whether the other nodes still have to be notified of this node's new addresses.
     is_moved: bool,
     looks_at_seat: Instant,
     seat_trouble: Repeated,
 
-    // How this run of the service ends.
+    // How this incarnation of the service exits.
     canvass: canvass::Canvass,
-    /// The cluster is being destroyed.
+    /// Set while the cluster is being destroyed.
     ending: Option<destroy::Ending>,
-    /// This machine belongs to no cluster from its end on.
+    /// Whether the machine forgets its cluster when the service exits.
     forgets: bool,
-    /// What its next life begins with, if that is another seat.
+    /// The seat for the next incarnation, if it differs from the current one.
     next_seat: Option<Seat>,
-    /// It has left, and is to take part again: its next life does that.
+    /// Whether to restart after stopping, so that a node that has left rejoins as a new
+    /// incarnation.
     starts_again: bool,
     asked_to_stop: bool,
 }
@@ -231,13 +235,13 @@ impl std::fmt::Debug for Service {
 }
 
 impl Service {
-    /// For whoever ends the service.
+    /// Returns a handle that stops the service.
     #[must_use]
     pub fn stopper(&self) -> Stopper {
         Stopper(self.letters.clone())
     }
 
-    /// Serves until it is told to stop. True, if it is to start again at once.
+    /// Runs the service until it is stopped. Returns `true` if it should be restarted immediately.
     #[must_use]
     pub fn run(mut self) -> bool {
         end_with_any_thread();
@@ -249,7 +253,8 @@ impl Service {
         self.carry_out();
         while !self.asked_to_stop {
             let letter = self.mailbox.recv_timeout(self.idle());
-            // What others are granted now begins at the last proof.
+            // Poll the disks first, because leases that are granted now count from the latest
+            // proof.
             self.look_at_disk();
             match letter {
                 Ok(letter) => self.take_with_others(letter),
@@ -285,14 +290,15 @@ impl Service {
                 .adoption
                 .into_iter()
                 .for_each(Adoption::give_back);
-            // Its thread writes what it has got, and then no more.
+            // Dropping the writer flushes its queue and stops its thread.
             drop(self.stored.writer);
             if let Err(why) = set_aside(&self.state) {
                 let trouble = telling::trouble("state", why.to_string());
                 self.journal.tell(trouble);
             }
         }
-        // Nobody is answered any more: whoever finds the new seat waits for the new life.
+        // Stop serving first, so that a client that sees the new seat waits for the new
+        // incarnation.
         drop((self.callers.https, self.callers.admin));
         if let Some(Err(why)) = self.next_seat.map(|seat| seat.write(&self.state)) {
             let trouble = telling::trouble("state", why.to_string());
@@ -301,7 +307,7 @@ impl Service {
         self.starts_again
     }
 
-    /// How long there is nothing to do, if nothing comes.
+    /// Returns how long the thread may sleep if no event arrives.
     fn idle(&self) -> Duration {
         if !self.people.asked.is_empty() {
             return self.patience();
@@ -317,12 +323,13 @@ impl Service {
         })
     }
 
-    /// Takes what has come meanwhile, too: it goes into the same write of the log, and the same message to each member.
+    /// Handles `first` and the events that have arrived since, so that they share one log write and
+    /// one message to each member.
     fn take_with_others(&mut self, first: Letter) {
         let mut is_asked = matches!(first, Letter::Ask(_));
         self.take(first);
         for _ in 1..LETTERS_AT_ONCE {
-            // What has come from elsewhere waits for no caller.
+            // Events other than client requests are never delayed to wait for more clients.
             let patience = if is_asked {
                 self.patience()
             } else {
@@ -336,7 +343,7 @@ impl Service {
         }
     }
 
-    /// How long what people have asked for waits for others who are about to ask.
+    /// Returns how long the queued changes should wait for further requests that are expected.
     fn patience(&self) -> Duration {
         if self.people.asked.is_empty() {
             return Duration::ZERO;
@@ -346,7 +353,7 @@ impl Service {
         until.map_or(Duration::ZERO, |until| until.saturating_since(now))
     }
 
-    /// Has the node judge all that people have asked for since the last time, unless others are about to ask.
+    /// Submits the queued changes to the node, unless further requests are expected.
     fn ask_node(&mut self) {
         if self.people.asked.is_empty() || !self.patience().is_zero() {
             return;
@@ -445,17 +452,17 @@ impl Service {
                         self.journal.tell(happening);
                     }
                 }
-                // `next_output` has given the orders for disk and log to the custody.
+                // `next_output` has already passed disk and log orders to the quorum disk manager.
                 Output::Disk(_) | Output::Log(_) | _ => {}
             }
         }
-        // The longest datagram of ours is far below the bound.
+        // Our longest datagram is far below the size limit.
         let _too_long = self.net.beats.send_all(datagrams);
         self.keep_copy();
         self.publish_rights();
     }
 
-    /// Keeps what this node's copy has taken since, and lets the network know who belongs to the cluster.
+    /// Persists the replica's new records, and updates the network layer's list of cluster members.
     fn keep_copy(&mut self) {
         let copy = self.node.copy();
         let position = copy.position();
@@ -511,8 +518,9 @@ impl Service {
     }
 }
 
-/// So many letters are taken before anything is sent or written: heartbeats wait for two milliseconds at most.
+/// Maximum number of events that are handled before anything is sent or written. Heartbeats are
+/// delayed by at most two milliseconds.
 const LETTERS_AT_ONCE: usize = 32;
 
-/// Whoever waits for something is looked after at least so often.
+/// Longest interval between two polls of pending requests.
 const PEOPLE_AT_LEAST: Duration = Duration::from_millis(20);

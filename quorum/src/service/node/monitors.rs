@@ -1,4 +1,4 @@
-//! The node's orders, as a monitor understands them, and its news, as the node does.
+//! Translates the node's orders for the monitors, and the monitors' reports for the node.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -27,37 +27,40 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 use units::{name_of, start, unit_in, unknown_spec};
 
-/// How often it is looked whether a command takes too long to start, and whether each monitor answers.
+/// Interval between checks for start timeouts and unresponsive monitors.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// A monitor answers within milliseconds. One that has not after so many looks hangs, and nobody prolongs what it runs.
+/// Number of unanswered pings after which a monitor counts as hung. A healthy monitor replies
+/// within milliseconds, and a hung one extends no deadlines.
 const HANGS_AFTER: u32 = 5;
 
-/// What the last life of a unit has left is gone by then, or the unit has failed.
+/// Time for the remains of a unit's previous incarnation to disappear, after which the unit fails.
 const LEFT_MAX: Duration = Duration::from_secs(10);
 
-/// What hangs in the kernel cannot be killed.
+/// The message for a stop that has timed out. A process that hangs in the kernel cannot be killed.
 const HANGS: &str =
     "it did not stop in its time, and is killed; if that lasts, it hangs in the kernel";
 
-/// What the node hears.
+/// An event from the monitors for the node.
 #[derive(Debug)]
 pub(super) enum Heard {
-    /// Whether the kernel freezes all that runs: told before anything else of a monitor.
+    /// Whether the kernel's freezer covers all running resources. Sent before any other event of a
+    /// monitor.
     Freezer(bool),
-    /// What one monitor has run since before this service started, while others have yet to answer.
+    /// The resources that one monitor was already running when this service started, while other
+    /// monitors have yet to reply.
     FoundSome(Vec<Found>),
-    /// The same of the last one.
+    /// Like `FoundSome`, for the last monitor to reply.
     Found(Vec<Found>),
-    /// News.
+    /// An update about a resource or a group.
     News(News),
-    /// A monitor hung, and was killed: the resources that it kept, and what people are told.
+    /// A hung monitor was killed. Holds its resources and a message for the operator.
     Hung(Vec<Unit>, String),
     /// The groups that run under the monitor of a previously installed program have changed.
     OldMonitorGroups(BTreeSet<String>),
-    /// For people.
+    /// An error message for the operator.
     Trouble(String),
-    /// The node has decided without it, and people want to know.
+    /// An update that the node no longer needs, but that is logged for the operator.
     ForPeople(News),
 }
 
@@ -67,8 +70,9 @@ enum Letter {
     Link(LinkLetter),
 }
 
-/// The monitor of what starts now, where this program has the common one. After an upgrade that is still the one before, and keeps
-/// what it has.
+/// Returns the name of the monitor for newly started resources, given the program of the common
+/// monitor. After an upgrade the common monitor still runs the old program, and keeps only its
+/// existing resources.
 fn common_beside(present: Option<Program>) -> String {
     match present.zip(Program::own()) {
         Some((present, own)) if present != own => format!("{COMMON}-{own}"),
@@ -76,27 +80,27 @@ fn common_beside(present: Option<Program>) -> String {
     }
 }
 
-/// The node's end.
+/// The node's handle to the supervisor.
 pub(super) struct Monitors {
     letters: Sender<Letter>,
     reached: Reached,
 }
 
-/// What every command of the cluster finds in its environment, and where it looks.
+/// The environment and the paths that every command of the cluster receives.
 #[derive(Clone, Debug)]
 pub(super) struct Surroundings {
     pub(super) cluster: String,
     pub(super) node: String,
-    /// A file of its name is there while a group is held.
+    /// The directory that has a file named after each held group.
     pub(super) held: PathBuf,
-    /// Each replicated resource has a folder below this one.
+    /// The directory that has a subdirectory for each replicated resource.
     pub(super) copies: PathBuf,
-    /// Where the nodes were reached that are not heard any more.
+    /// The addresses of the nodes that have become unreachable.
     pub(super) silent: Vec<IpAddr>,
 }
 
 impl Monitors {
-    /// Starts the thread that speaks to the monitors; it asks at once what they run.
+    /// Starts the supervisor thread, which immediately asks the monitors what they are running.
     pub(super) fn start(
         program: PathBuf,
         socket: &Path,
@@ -130,26 +134,27 @@ impl Monitors {
         Ok(Self { letters, reached })
     }
 
-    /// For what starts next: where the nodes were reached that are not heard any more.
+    /// Sets the addresses of unreachable nodes, for resources that start from now on.
     pub(super) fn know_silent(&self, silent: Vec<IpAddr>) {
         let _ended = self.letters.send(Letter::Silent(silent));
     }
 
     pub(super) fn order(&self, order: Order) {
         if let Order::Prolong(until) = order {
-            // At once: the supervisor may wait for one of them, and it has no reason to wake for this.
+            // Bypass the supervisor, which may be blocked on a monitor and need not wake up for
+            // this.
             return self.reached.prolong_all(until);
         }
-        // Without its thread there is no service either.
+        // Sending fails only if the thread has exited, and then the service is gone too.
         let _ended = self.letters.send(Letter::Order(order));
     }
 }
 
-/// What a unit was last told to do.
+/// The last order for a unit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Asked {
     Run,
-    /// It has failed, and the node knows: it waits until nothing of it is left.
+    /// The unit's failure has been reported, and the node waits until the unit is cleaned up.
     Fail,
     Stop,
     End,
@@ -160,25 +165,26 @@ struct Tracked {
     unit: Unit,
     monitor: String,
     asked: Asked,
-    /// It starts as soon as its monitor is reached, and nothing of its last life is there.
+    /// The start to send once the monitor is connected and the unit's previous incarnation is gone.
     pending: Option<Box<Start>>,
-    /// It stands still, and the node knows.
+    /// Whether the unit has been reported as frozen.
     frozen: bool,
-    /// It was told to go on. When it has not by then, the node hears that it stands still.
+    /// The deadline of an ordered thaw. If the unit is still frozen then, that is reported again.
     thaws_until: Option<Instant>,
-    /// How long its stop may take.
+    /// The stop timeout.
     stop_within: Duration,
-    /// It runs, and has not yet said that it is ready. How long that may last without a word, and until when.
+    /// While the unit runs but has not reported readiness: the timeout between progress messages,
+    /// and the current deadline.
     starting: Option<(Duration, Instant)>,
-    /// What it has said last.
+    /// The unit's latest status message.
     said: Option<String>,
-    /// The node was told that something of it is left.
+    /// Whether leftovers of the unit have been reported to the node.
     left: bool,
-    /// It was told to stop, and was frozen instead.
+    /// Whether the unit was ordered to stop, and was frozen instead.
     is_forced: bool,
-    /// Why it is being ended from here.
+    /// Why the supervisor is terminating the unit.
     why: Option<String>,
-    /// What was to be started, for people.
+    /// The program that was to be started, for messages.
     program: String,
 }
 
@@ -201,28 +207,29 @@ impl Tracked {
         }
     }
 
-    /// None of its code runs, and none will. One that was told to go on may run by now.
+    /// Returns whether none of the unit's code is running or will run. A unit that was ordered to
+    /// thaw may be running already.
     const fn is_still(&self) -> bool {
         self.left || self.pending.is_some() || self.frozen && self.thaws_until.is_none()
     }
 }
 
-/// The thread that sends orders to the monitors and turns their reports into news for the node.
+/// The thread that sends orders to the monitors and turns their reports into events for the node.
 struct Supervisor {
     look_at: Instant,
     surroundings: Surroundings,
     tell: Box<dyn Fn(Heard) + Send>,
     links: Links,
     backstop: Backstop,
-    /// The monitor of what starts now and wants none of its own.
+    /// The monitor for newly started resources that do not need their own.
     common: String,
-    /// Every monitor so far has the kernel's freezer.
+    /// Whether every monitor so far has the kernel's freezer.
     all_freeze: bool,
-    /// The monitors that have yet to say what they run since before this service started.
+    /// The monitors that have not yet listed the resources that predate this service.
     unheard: BTreeSet<String>,
-    /// As last reported.
+    /// The groups under an old monitor, as last reported.
     old_monitor_groups: BTreeSet<String>,
-    /// By the names that the monitors have for them.
+    /// The tracked units, by the names that the monitors use.
     units: BTreeMap<String, Tracked>,
 }
 
@@ -246,7 +253,8 @@ impl Supervisor {
                 Err(RecvTimeoutError::Disconnected) => return,
             }
             if now() >= self.look_at {
-                // A host that stood still counts as one look: its monitors stood still as well.
+                // A stall of the host counts as a single interval, because its monitors were
+                // stalled too.
                 self.look_at = now() + LOOK;
                 self.end_late();
                 self.end_hanging();
@@ -256,7 +264,7 @@ impl Supervisor {
         }
     }
 
-    /// What a monitor keeps stands still when that hangs: it starts again under another one.
+    /// Kills hung monitors. Their resources are frozen, and restart under a new monitor.
     fn end_hanging(&self) {
         for monitor in self.links.end_hanging(HANGS_AFTER) {
             let of_it = self
@@ -299,7 +307,8 @@ impl Supervisor {
             Brought::Reached(client) => {
                 let list = match client.list() {
                     Ok(list) => list,
-                    // Without one all of it would count as ended, and could be started elsewhere while it runs here.
+                    // Without the list, all its resources would count as stopped, and could start
+                    // elsewhere while they still run here.
                     Err(why) => {
                         let why = format!("nobody knows what the monitor runs: {why}");
                         (self.tell)(Heard::Trouble(why));
@@ -325,7 +334,7 @@ impl Supervisor {
         }
     }
 
-    /// What runs since before this service was started.
+    /// Adopts the resources that were already running when this service started.
     fn adopt(&mut self, monitor: &str, list: Vec<Status>) {
         let (mut found, mut said) = (Vec::new(), Vec::new());
         for status in list {
@@ -335,7 +344,8 @@ impl Supervisor {
             };
             let present = self.units.get(&status.group);
             if present.is_some_and(|tracked| tracked.pending.is_some()) {
-                // It was given up, and is to start again: that waits for the end of this life.
+                // The node has given up on this unit and ordered a new start, which waits for this
+                // incarnation to exit.
                 self.with(monitor, |client| client.kill(&status.group));
                 continue;
             }
@@ -362,7 +372,7 @@ impl Supervisor {
                 let within = unknown_spec().start_within;
                 tracked.starting = Some((within, now() + within));
             }
-            // The verdict of a migration's step is what it has said, and it says that only once.
+            // A migration step delivers its verdict as a status message, and only once.
             if quorum_core::migration::group_of_side(&unit.group).is_some() {
                 said.extend(status.said.map(|text| News::Says(unit.clone(), text)));
             }
@@ -385,8 +395,9 @@ impl Supervisor {
         }
     }
 
-    /// The connection to this monitor is a new one. Mostly the monitor is, too: the keepers of the one before end what that ran, and
-    /// this one takes away what is left, so each of those units has failed. Where only the connection was lost they go on.
+    /// Reconciles the tracked units with a monitor's list after reconnecting. Usually the monitor
+    /// is new too: the old monitor's keepers terminate its units and the new one cleans up, so each
+    /// of those units has failed. If only the connection was lost, the units continue.
     fn compare(&mut self, monitor: &str, list: &[Status]) {
         const WHY: &str = "its monitor has ended";
         let of_it = |tracked: &Tracked| tracked.monitor == monitor && tracked.pending.is_none();
@@ -396,7 +407,8 @@ impl Supervisor {
             let mut there = list.iter().filter(|status| status.state.is_there());
             there.find(|status| status.group == *name)
         };
-        // The node hears of all failures first: else it starts what needs another one of them.
+        // Report all failures first, or the node would start a unit that depends on another failed
+        // one.
         for name in names.iter().filter(|name| there(name).is_none()) {
             self.fails(name, WHY, false);
         }
@@ -416,7 +428,7 @@ impl Supervisor {
         }
     }
 
-    /// Its monitor may not have heard that it is to end.
+    /// Resends a unit's stop or kill order, which its monitor may have missed.
     fn repeat_end(&self, name: &str) {
         let Some(tracked) = self.units.get(name) else {
             return;
@@ -430,7 +442,7 @@ impl Supervisor {
 
     fn carry_out(&mut self, order: Order) {
         match order {
-            // The monitors have heard it, and the links know it.
+            // Already sent to the monitors, and recorded in the links.
             Order::Prolong(_) => {}
             Order::Start(unit, spec) => self.start_unit(unit, &spec),
             Order::Stop(unit, within) => {
@@ -461,7 +473,7 @@ impl Supervisor {
                     });
                 }
                 if late {
-                    // The lease was over when the order came: the next one thaws it.
+                    // The lease had expired when the order arrived. The next lease thaws the group.
                     (self.tell)(Heard::News(News::Frozen(group, assignment)));
                 }
             }
@@ -507,7 +519,7 @@ impl Supervisor {
     fn start_unit(&mut self, unit: Unit, spec: &Spec) {
         let name = name_of(&unit);
         if let Some(tracked) = self.units.get(&name) {
-            // It was found so late that the node had given it up.
+            // The unit was found so late that the node had already given up on it.
             if tracked.unit == unit && (tracked.asked, tracked.frozen) == (Asked::Run, false) {
                 if tracked.starting.is_none() {
                     (self.tell)(Heard::News(News::Online(unit)));
@@ -534,7 +546,7 @@ impl Supervisor {
         self.begin_pending(&monitor);
     }
 
-    /// Starts what has waited for this monitor, if that is reached.
+    /// Starts the units that are waiting for this monitor, if it is connected.
     fn begin_pending(&mut self, monitor: &str) {
         let Some(client) = self.links.client(monitor) else {
             return;
@@ -550,7 +562,8 @@ impl Supervisor {
             let start = start.until(self.links.until());
             self.backstop.allow(monitor, name);
             match client.start(&start) {
-                // It may have begun. What becomes of it is news, or ends with its monitor.
+                // The unit may have started. Its outcome is reported later, or it terminates with
+                // its monitor.
                 Ok(()) | Err(ClientError::Silent) => {
                     let starting = tracked.starting.filter(|_| start.notifies);
                     tracked.starting = starting.map(|(within, _)| (within, now() + within));
@@ -559,7 +572,8 @@ impl Supervisor {
                         tracked.program.clone_from(program);
                     }
                 }
-                // The node knows nothing of it any more, and it is ending: the next life waits for that.
+                // A previous incarnation that the node no longer tracks is still exiting, so the
+                // start waits.
                 Err(ClientError::Refused(why @ Refusal::IsThere { .. })) => {
                     let latest = now() + LEFT_MAX;
                     if tracked.why.replace(why.to_string()).is_none()
@@ -579,7 +593,7 @@ impl Supervisor {
         }
     }
 
-    /// What waits for its monitor never began. Did it?
+    /// Cancels a start that is still waiting for its monitor. Returns whether there was one.
     fn forget_pending(&mut self, name: &str) -> bool {
         let waits = |tracked: &Tracked| tracked.pending.is_some();
         if !self.units.get(name).is_some_and(waits) {
@@ -596,7 +610,7 @@ impl Supervisor {
         true
     }
 
-    /// Ends what takes too long to start.
+    /// Kills the units whose start has timed out.
     fn end_late(&mut self) {
         let at = now();
         let is_late = |tracked: &Tracked| tracked.starting.is_some_and(|(_, until)| at >= until);
@@ -617,7 +631,8 @@ impl Supervisor {
         }
     }
 
-    /// A host that stood still may have thawed a group too late, and nobody says so: it would stand still until it is ended.
+    /// Reports groups that are still frozen after their thaw deadline. On a stalled host a thaw can
+    /// come too late without any report, and the group would stay frozen until it is terminated.
     fn tell_of_lost_thaws(&mut self) {
         let at = now();
         let mut lost = BTreeSet::new();
@@ -646,7 +661,8 @@ impl Supervisor {
         }
     }
 
-    /// A monitor of its own is left when its resource is gone, and one of an earlier program when it keeps nothing.
+    /// Disconnects from monitors without resources: dedicated ones, and those of an earlier
+    /// program.
     fn leave_idle(&mut self) {
         let is_used = |name: &str| self.units.values().any(|tracked| tracked.monitor == name);
         let names = self.links.names();

@@ -1,11 +1,12 @@
-//! This machine gets another name or other addresses.
+//! Changes this machine's name or addresses.
 //!
 //! ```text
-//!   node set b address=…          ──► database ──► the seat follows, and the service begins a new life there
-//!   cluster start --address …     ──► seat     ──► a new life there ──► the others are told ──► database
+//!   node set b address=…      ──► database ──► seat ──► service restart
+//!   cluster start --address … ──► seat ──► service restart ──► announcement ──► database
 //! ```
 //!
-//! A node that hears nobody changes nothing: what its copy says of it may be old, or mean the machine that it was copied from.
+//! An isolated node changes nothing: its replica's entry for it may be stale, or may describe the
+//! machine from which it was cloned.
 
 use super::people::{Waiting, Whom};
 use super::{Seat, Service, clock, telling};
@@ -20,11 +21,11 @@ use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
-/// From one look at the own name and addresses to the next.
+/// Interval between checks of this node's name and addresses.
 const LOOK: Duration = Duration::from_secs(1);
 
 impl SetNode {
-    /// The change that is asked for. What a node of an earlier version understands is asked in its words.
+    /// Returns the requested change, in a form that earlier versions understand whenever possible.
     pub(super) fn change(self) -> Result<Verb, Problem> {
         let addresses: Vec<String> = self.addresses.iter().map(ToString::to_string).collect();
         match self.name {
@@ -49,17 +50,17 @@ fn tell_addresses(node: &str, addresses: Vec<String>) -> Verb {
     }
 }
 
-/// What the service does about its own place.
+/// The next step in reconciling the seat with the database.
 enum Step {
-    /// The others are told where it listens.
+    /// Announce these listen addresses to the other nodes.
     Tell(Vec<String>),
-    /// The others know it.
+    /// The database has the announced addresses.
     Told,
-    /// It begins a new life with this seat.
+    /// Restart the service with this seat.
     Follow(Box<Seat>),
 }
 
-/// What is to be done when the database has this of the machine with this seat.
+/// Returns the next step, given this machine's seat and its entry in the database.
 fn step(seat: &Seat, is_moved: bool, own: &Node) -> Option<Step> {
     let addresses = own.addresses.iter().map(|text| text.parse().ok());
     let addresses: Option<Vec<SocketAddr>> = addresses.collect();
@@ -80,7 +81,8 @@ fn step(seat: &Seat, is_moved: bool, own: &Node) -> Option<Step> {
     (new != *seat).then(|| Step::Follow(Box::new(new)))
 }
 
-/// Can this machine listen where it did not before? Each address takes its port and the next one.
+/// Checks that this machine can bind its new addresses. Each address needs its port and the next
+/// one.
 fn can_listen(seat: &Seat, new: &Seat) -> io::Result<()> {
     for address in new.listen.iter().filter(|one| !seat.listen.contains(one)) {
         for port in [address.port(), address.port().saturating_add(1)] {
@@ -92,7 +94,7 @@ fn can_listen(seat: &Seat, new: &Seat) -> io::Result<()> {
 }
 
 impl Service {
-    /// Somebody gives this machine another seat.
+    /// Handles a request to give this machine a new seat.
     pub(super) fn take_seat(&mut self, ask: Ask, reseat: Reseat) {
         if !reseat.seat.is_whole() {
             let next = "use the qctl of the same version as the service";
@@ -114,7 +116,7 @@ impl Service {
         ask.reply.answer(Taken { taken: true });
     }
 
-    /// Sees to it that the database and this machine agree on its name and its addresses.
+    /// Keeps this machine's name and addresses consistent with the database.
     pub(super) fn mind_seat(&mut self) {
         let at = now();
         if at < self.looks_at_seat {
@@ -134,7 +136,7 @@ impl Service {
             .and_then(|own| Some((own.name.clone(), step(&self.seat, self.is_moved, own)?)));
         match step {
             None => self.seat_trouble.ends(),
-            // It is asked already.
+            // A request is already pending.
             Some((_, Step::Tell(_))) if self.people.is_asking() => {}
             Some((name, Step::Tell(addresses))) => {
                 let verb = tell_addresses(&name, addresses);
@@ -145,14 +147,14 @@ impl Service {
                 self.node.ask(clock(), ticket, request);
             }
             Some((_, Step::Told)) => {
-                // The next look tries again when it fails.
+                // If this fails, the next poll retries.
                 let noted = Seat::note_move(&self.state, false);
                 self.is_moved = noted.is_err();
                 if let Err(why) = noted {
                     self.tell_of_seat(&why.to_string());
                 }
             }
-            // Whoever waits for an answer gets it from this life.
+            // Delay the restart until this incarnation has answered all pending requests.
             Some((_, Step::Follow(_))) if !self.people.is_empty() => {}
             Some((_, Step::Follow(seat))) => match can_listen(&self.seat, &seat) {
                 Ok(()) => {

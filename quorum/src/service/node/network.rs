@@ -1,4 +1,4 @@
-//! What comes from the other nodes, and goes to them.
+//! Receives messages from the other nodes, and sends messages to them.
 
 use super::lives::Voice;
 use super::pulse::FACTS;
@@ -14,7 +14,7 @@ use quorum_core::views::Prefix;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-/// A node that has got other addresses hears of it, and goes there.
+/// Time for a node to learn of its new addresses and switch to them.
 const MOVES_WITHIN: Duration = Duration::from_secs(3);
 
 impl Service {
@@ -25,7 +25,8 @@ impl Service {
                     let (now, life) = (clock(), datagram.life);
                     match self.net.lives.hear(now.at, beat.from, life, beat.address) {
                         Voice::Known => {}
-                        // A service that was killed has closed no connection: what is sent there would be lost for long.
+                        // A killed service has not closed its connection, so messages on it would
+                        // be lost for a long time.
                         Voice::Reborn => self.net.records.redial(beat.from),
                         Voice::Other => return,
                         Voice::Twin(here, there) => {
@@ -107,7 +108,8 @@ impl Service {
                         .tell(telling::unreadable(&from, &why.to_string()));
                 }
             },
-            // Whoever was told less than all begins anew: a link that has room again is a new one.
+            // A peer that has missed messages must start over, so a link that has room again counts
+            // as a new link.
             RecordEvent::Up { to } | RecordEvent::Room { to } => {
                 self.net.refused_by.end(to);
                 self.versions.reconnected(to);
@@ -130,7 +132,7 @@ impl Service {
         }
     }
 
-    /// For what its sender repeats: it is lost where no connection stands.
+    /// Sends a message that the caller repeats. It is dropped if there is no connection.
     pub(super) fn send(&mut self, to: &[NodeNumber], message: &Message) {
         let bytes = message.to_bytes();
         for to in to {
@@ -138,7 +140,7 @@ impl Service {
         }
     }
 
-    /// For a question or a reply: it waits a moment for a connection that is still being made.
+    /// Sends a query or a reply. It is queued briefly if the connection is still being established.
     pub(super) fn send_or_keep(&mut self, to: &[NodeNumber], message: &Message) {
         let bytes = message.to_bytes();
         for to in to {
@@ -148,18 +150,18 @@ impl Service {
         }
     }
 
-    /// False if it is not on its way.
+    /// Returns whether the bytes were accepted for sending.
     fn send_bytes(&mut self, to: NodeNumber, bytes: Vec<u8>) -> bool {
         match self.net.records.send(to, bytes) {
             Ok(()) => return true,
             Err(NotSent::Down) => {}
-            // It begins anew when there is room.
+            // The link starts over once it has room again.
             Err(_) => self.node.link(clock(), to, false),
         }
         false
     }
 
-    /// Where the nodes were reached that are not heard any more.
+    /// Returns the addresses of the nodes that have become unreachable.
     pub(super) fn silent(&self) -> Vec<IpAddr> {
         let silent = self.node.others().filter(|other| !other.heard);
         let silent: Vec<NodeNumber> = silent.map(|other| other.node).collect();
@@ -170,7 +172,8 @@ impl Service {
         addresses.map(|address| address.ip()).collect()
     }
 
-    /// A node that is to be elsewhere from now on has to hear of that where it is: it is looked for there for a while.
+    /// Keeps using a node's old addresses for a while after they change, because the node must
+    /// receive the change there.
     fn leave_time_to_move(&mut self, peers: &mut Peers) {
         let at = now();
         let before = std::mem::take(&mut self.moving);
@@ -233,7 +236,7 @@ impl Service {
         let is_avoided = |ip: IpAddr| avoided.iter().any(|network| network.has(ip));
         let heard = &mut self.callers.surveys.heard;
         for (node, _) in heard.extract_if(.., |(_, address)| is_avoided(address.ip())) {
-            // What is not heard by heartbeats carries no records either.
+            // A network that is excluded from heartbeats must not carry records either.
             self.net.records.redial(node);
         }
         let taken = self.net.beats.set_peers(peers.clone());
@@ -245,7 +248,7 @@ impl Service {
     }
 }
 
-/// Records have the port behind that of the heartbeats.
+/// Returns the addresses for records, which use the port after the heartbeat port.
 pub(super) fn records_addresses(seat: &Seat) -> Vec<SocketAddr> {
     let next = |address: &SocketAddr| {
         let mut address = *address;

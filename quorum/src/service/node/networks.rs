@@ -1,9 +1,10 @@
-//! The networks of the cluster: found where nodes have their addresses, and looked at by each node for itself.
+//! The cluster's networks. They are discovered from the nodes' addresses, and each node checks its
+//! own state on them.
 //!
 //! ```text
 //!   this host's interfaces ─┐
-//!   who is heard where ─────┼──► how this node stands in each network ──► its state, which all nodes have
-//!   what networks are for ──┘
+//!   reachable peers ────────┼──► this node's state on each network ──► published to all nodes
+//!   the networks' purposes ─┘
 //! ```
 
 use super::documents::{Interface as InterfaceDocument, Network as NetworkDocument};
@@ -21,18 +22,19 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
-/// The interfaces are looked at when the kernel tells of a change, and at least so often.
+/// Longest interval between scans of the interfaces. A change that the kernel reports triggers a
+/// scan too.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// The same on a host where it does not tell.
+/// The scan interval on a host whose kernel does not report changes.
 const LOOK_UNTOLD: Duration = Duration::from_secs(1);
 
-/// Looks at this host's interfaces for as long as somebody listens. `tell` is called after each change.
+/// Watches this host's interfaces until the service exits. `notify` is called after each change.
 pub(super) fn watch(letters: Sender<Letter>, tell: impl Fn() + Send + 'static) -> io::Result<()> {
     let look = move || {
         let changes = Changes::listen();
         loop {
-            // A host that cannot list them is looked at again. That says nothing of its links.
+            // A failure to list the interfaces says nothing about the links, so just retry later.
             if let Ok(on_host) = on_host()
                 && letters.send(Letter::Interfaces(on_host)).is_err()
             {
@@ -63,14 +65,16 @@ impl Service {
         self.apply_access();
     }
 
-    /// How this node stands in each network: by its interfaces, and by who is heard there.
+    /// Updates this node's state on each network, from its interfaces and the peers that are
+    /// reachable there.
     pub(super) fn look_at_networks(&mut self) {
         let on_host = std::mem::take(&mut self.net.on_host);
         self.look_at_networks_with(&on_host);
         self.net.on_host = on_host;
     }
 
-    /// Whether any network leads here: by an address of this node, or where clients are.
+    /// Determines whether this node has any working link, at one of its own addresses or on a
+    /// client network.
     fn look_for_links(&mut self, on_host: &[OnHost]) {
         let views = self.node.views();
         let me = views.nodes.values().find(|node| node.number == self.me);
@@ -87,7 +91,8 @@ impl Service {
             own.contains(&one.address)
                 || named.is_some_and(|network| network.purpose.serves_clients())
                 || !one.is_single && of_groups.iter().any(|address| one.prefix.has(*address))
-                // Every address of that network is this host's, and one of them has an interface.
+                // The whole loopback network belongs to this host, although only one of its
+                // addresses is on an interface.
                 || one.is_loopback && own.iter().any(|address| one.prefix.has(*address))
         };
         let mut ways = on_host.iter().filter(leads_here);
@@ -121,7 +126,7 @@ impl Service {
         let members: BTreeSet<_> = others.map(|other| other.node).collect();
         let networks = views.networks.values().map(|network| {
             let there = on_host.iter().filter(|one| network.prefix.has(one.address));
-            // The address by which the others know this node tells more than another one.
+            // Prefer the address by which the other nodes know this node.
             let one = there.max_by_key(|one| own.contains(&one.address));
             let peers = views
                 .nodes
@@ -150,7 +155,8 @@ impl Service {
         self.node.networks(clock(), networks);
     }
 
-    /// This node has an address in a network that has no name yet. It is asked for again until there is one.
+    /// Requests a name for an unnamed network on which this node has an address. The request is
+    /// repeated until the network has one.
     fn name_network(&mut self, network: String, prefix: String) {
         let name = self.name_of(self.me);
         let reason = format!("{name} has an address in {prefix}");
@@ -160,7 +166,7 @@ impl Service {
         self.node.ask(clock(), ticket, request);
     }
 
-    /// What has changed since the last look.
+    /// Logs the interface faults that have changed since the last scan.
     fn tell_of_faults(&self, networks: &BTreeMap<String, Interface>) {
         let before = self
             .node
@@ -179,7 +185,7 @@ impl Service {
     }
 }
 
-/// The interface's name, or that with a number.
+/// Returns an unused network name: the interface's name, with a number appended if needed.
 fn free_name(interface: &str, taken: &SharedMap<String, Network>) -> String {
     let plain = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
     let name: String = interface.chars().map(plain).collect();

@@ -1,4 +1,5 @@
-//! What the service of a node begins with: its files and its key, its sockets, and a thread for each thing that waits.
+//! Starts a node's service: opens its files, key and sockets, and spawns a thread for each blocking
+//! task.
 
 use super::adoption::Adoption;
 use super::alerts::{Alerts, Teller};
@@ -40,32 +41,32 @@ use std::path::PathBuf;
 use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Why a node's service does not run.
+/// Why a node's service could not start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ServeError {
     /// This machine belongs to no cluster.
     #[error("this machine belongs to no cluster")]
     NoCluster,
-    /// It has no key, or one that cannot be used.
+    /// The node's key cannot be loaded or used.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// Its key is missing: the others would not know it.
+    /// The node's key is missing, so the other nodes would not recognize it.
     #[error("this node's key is missing: the cluster knows this machine by it")]
     NoKey,
-    /// No socket for the other nodes.
+    /// A socket for the other nodes cannot be opened.
     #[error(transparent)]
     Comms(#[from] CommsError),
-    /// No socket for people.
+    /// The administration socket cannot be opened.
     #[error(transparent)]
     Admin(#[from] AdminStartError),
-    /// A file or a thread.
+    /// A file cannot be accessed, or a thread cannot be spawned.
     #[error("{0}")]
     Host(#[from] io::Error),
 }
 
 impl Service {
-    /// Opens everything that a node needs. `program` is what a monitor runs as.
+    /// Opens everything that a node needs. `program` is the executable that monitors run.
     ///
     /// # Errors
     /// [`ServeError`].
@@ -83,8 +84,9 @@ impl Service {
         let journal = Journal::open(&places.state)?;
         let for_alerts = journal.news();
         let (store, copy, notices) = Store::open(&places.state, Some(cluster))?;
-        // Whoever founded the cluster was told of nobody. Any other node without a copy reads in the log whether it may contend;
-        // under SCSI-2 that cannot be read while it is another's, and whoever had a copy was a node.
+        // The founder's seat lists no other nodes. Any other node without a replica reads the log
+        // to learn whether it may contend. Under SCSI-2 the log is unreadable while another node
+        // holds the disk, so having had a replica counts as proof of membership.
         let had_copy = |notice: &StoreNotice| matches!(notice, StoreNotice::SetAside { .. });
         let had_copy = mode == Mode::Spc2 && notices.iter().any(had_copy);
         let belongs = seat.known.is_empty() || had_copy;
@@ -140,7 +142,7 @@ impl Service {
         let clock = clock();
         let mut node = Node::new(origin, clock).with_size(super::guests::size_of_host());
         if seat.without_disk {
-            // An operator has said that every other machine is off.
+            // An operator has confirmed that every other machine is off.
             node.start_alone(clock);
         }
         let name = node

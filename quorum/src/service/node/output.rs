@@ -1,4 +1,4 @@
-//! What failed commands printed last: read from the files that monitors leave, on every node.
+//! The last output of failed commands, read on every node from the files that monitors leave.
 
 use super::canvass::{Question, Replies};
 use super::{Places, Service};
@@ -13,7 +13,8 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// `qctl status` waits for this, and must stay quick when a node has just died.
+/// Timeout for the nodes' replies. `qctl status` waits for them, and must stay quick when a node
+/// has just died.
 const REPLY_MAX: Duration = Duration::from_secs(2);
 
 const LINES_MAX: usize = 10;
@@ -27,7 +28,7 @@ impl Service {
         self.put_question(ask, &self.members(), Question::Output { group }, REPLY_MAX);
     }
 
-    /// Returns the work of reading this node's files, for another thread.
+    /// Returns a closure that reads this node's files, to be run on another thread.
     pub(super) fn own_output(
         &self,
         group: Option<String>,
@@ -58,7 +59,8 @@ impl Service {
     }
 }
 
-/// Forgets the output of what a change deletes, so that a later namesake does not inherit it.
+/// Deletes the output of the groups and resources that a change deletes, so that a later one with
+/// the same name does not inherit it.
 pub(super) fn forget_deleted(places: &Places, transaction: &Transaction) {
     if let What::Change(effects) = &transaction.what {
         for effect in effects {
@@ -72,7 +74,7 @@ pub(super) fn forget_deleted(places: &Places, transaction: &Transaction) {
 fn forget(places: &Places, key: &Key) {
     let names: Vec<&str> = key.names().collect();
     let file = |group, resource| output::file(&output::folder(&places.monitor()), group, resource);
-    // Most have never failed, and have nothing to remove.
+    // Ignore errors: most resources have never failed, and have no file to remove.
     match names[..] {
         ["groups", group] => {
             let any = file(group, "any");
@@ -89,7 +91,7 @@ fn forget(places: &Places, key: &Key) {
     }
 }
 
-/// For each resource the latest failure on any node, unless it printed nothing.
+/// Returns each resource's latest failure on any node, unless that failure printed nothing.
 pub(super) fn newest(replies: &Replies) -> Vec<FailedOutput> {
     let parse = |reply: &Vec<u8>| serde_json::from_slice::<Vec<FailedOutput>>(reply).ok();
     let mut all: Vec<FailedOutput> = replies
@@ -111,7 +113,7 @@ fn names_in(folder: &Path) -> Vec<String> {
     names.collect()
 }
 
-/// When the command ended, and its last lines.
+/// Returns when the command exited, and its last lines.
 fn read(file: &Path) -> Option<(String, Vec<String>)> {
     let bytes = files::read(file, output::TAIL_BYTES as u64).ok()??;
     let ended = fs::metadata(file).ok()?.modified().ok()?;
@@ -132,7 +134,8 @@ fn printable(line: &str) -> String {
     let mut letters = line.chars().peekable();
     while let Some(letter) = letters.next() {
         if letter == '\x1b' && letters.next_if_eq(&'[').is_some() {
-            // A colour or a movement: it ends with the first letter.
+            // Skip the escape sequence for a colour or a cursor movement, which ends at the first
+            // letter.
             letters.find(char::is_ascii_alphabetic);
         } else {
             plain.push(if letter.is_control() { ' ' } else { letter });
@@ -141,7 +144,7 @@ fn printable(line: &str) -> String {
     plain.trim_end().chars().take(LINE_CHARS_MAX).collect()
 }
 
-/// Where the whole output goes: monitors inherit this process's standard error.
+/// Returns where to find the complete output. Monitors inherit this process's standard error.
 fn rest(places: &Places) -> String {
     match fs::read_link("/proc/self/fd/2") {
         Ok(file) if file.is_absolute() => file.display().to_string(),

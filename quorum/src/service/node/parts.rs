@@ -1,4 +1,4 @@
-//! The state of a [`Service`](super::Service), grouped by what belongs together.
+//! The state of a [`Service`](super::Service), grouped by topic.
 
 use super::adoption::Adoption;
 use super::beforehand::Questions;
@@ -30,7 +30,7 @@ pub(super) struct Net {
     /// The nodes that `beats` and `records` currently accept.
     pub(super) peers: Peers,
     pub(super) lives: Lives,
-    /// The nodes that have answered that this node is not in their cluster.
+    /// The nodes that have replied that this node is not in their cluster.
     pub(super) refused_by: Refusals,
     /// The addresses that this host has from its own configuration.
     pub(super) on_host: Vec<OnHost>,
@@ -44,7 +44,8 @@ pub(super) struct Resources {
     pub(super) fitness: Fitness,
     pub(super) follower: Follower,
     pub(super) guests: super::guests::Guests,
-    /// None for a node whose folders are not the host's: it must leave the host's systemd alone.
+    /// `None` for a node that does not use the host's standard directories, and so must not touch
+    /// the host's systemd.
     pub(super) adoption: Option<Adoption>,
     /// When each pending start or stop was ordered, by group name and resource name.
     pub(super) pending_since: BTreeMap<(String, String), Instant>,
@@ -52,7 +53,7 @@ pub(super) struct Resources {
 
 /// The administration socket, and the requests that wait for something other than the log.
 pub(super) struct Callers {
-    /// Dropping it closes the socket.
+    /// The server of the administration socket. Dropping it closes the socket.
     pub(super) admin: AdminServer,
     pub(super) https: HttpsServer,
     pub(super) company: Company,
@@ -63,7 +64,7 @@ pub(super) struct Callers {
     pub(super) watches: Watches,
 }
 
-/// This node's copy of the database on its own disk.
+/// This node's replica of the database on its local disk.
 pub(super) struct Stored {
     pub(super) writer: StoreWriter,
     /// The last transaction that was handed to `writer`.

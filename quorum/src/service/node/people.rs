@@ -1,4 +1,4 @@
-//! Whoever wants something changed here is answered when it is true.
+//! Replies to a change request once it has taken effect.
 
 mod goals;
 
@@ -22,51 +22,51 @@ use quorum_core::update::Reached;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The exit code of what has run out of time.
+/// Exit code for a timeout.
 const TIMED_OUT: u8 = 33;
-/// What has been so for this long is told as done.
+/// How long a state must be stable before the change is reported as complete.
 const STEADY: Duration = Duration::from_millis(300);
 
-/// The exit code of what nobody knows the outcome of.
+/// Exit code for an unknown outcome.
 const UNKNOWN: u8 = 112;
 
-/// Who waits.
+/// The origin of a change request.
 #[derive(Debug)]
 pub(super) enum Whom {
-    /// Somebody at the socket.
+    /// A client of the administration API, with its deadline.
     Person(Reply, Instant),
-    /// A new node, by its name.
+    /// A joining node, with its name.
     Guest(Box<Guest>, String),
-    /// This node itself, which asks again when nothing comes of it.
+    /// This node itself, which retries if the request has no effect.
     Nobody,
-    /// Nobody any more: the journal reports what has become of this.
+    /// A client that has timed out, with its command. The journal reports the outcome.
     Late(String),
 }
 
-/// Somebody who waits for a change.
+/// A change request that has not been answered yet.
 #[derive(Debug)]
 pub(super) struct Waiting {
     whom: Whom,
     goal: Option<Goal>,
-    /// This node's copy was there when it asked.
+    /// The position of the local replica when the request was made.
     known: Position,
-    /// It waits until the change is everywhere, and its goal is reached.
+    /// Whether the reply waits until every node has applied the change and its goal is reached.
     patient: bool,
     answer: Option<Answer>,
     everywhere: bool,
-    /// Since when its goal is reached.
+    /// When the goal was reached.
     reached: Option<Instant>,
-    /// Since when it has been without an answer on a node that has left.
+    /// Since when the request has been unanswered on a node that has left.
     stranded: Option<Instant>,
-    /// There is news for it.
+    /// Whether the request's state has changed since the last poll.
     has_news: bool,
-    /// What people are told beside its outcome.
+    /// Notes for the client, in addition to the outcome.
     remarks: Vec<String>,
-    /// By this name it is asked for what it waits.
+    /// The name under which the client can query what the request is waiting for.
     waiter: String,
-    /// In words.
+    /// A description of what the request is waiting for.
     waits_for: Option<String>,
-    /// What was typed.
+    /// The command that the user typed.
     command: String,
 }
 
@@ -90,21 +90,22 @@ impl Waiting {
     }
 }
 
-/// All who wait.
+/// All pending requests.
 #[derive(Debug, Default)]
 pub(super) struct People {
     next: u64,
-    /// Boxed: whoever comes or goes moves all behind them.
+    /// The requests by ticket. Boxed, because each insertion or removal moves the entries after it.
     waiting: BTreeMap<u64, Box<Waiting>>,
-    /// What has been asked for since the node was last told: it judges all of it at once.
+    /// The requests that have not been submitted to the node yet. The node validates them as one
+    /// batch.
     pub(super) asked: Vec<(u64, Request)>,
     /// Reads that wait until the replica is known to be the latest.
     pub(super) barriers: Barriers,
-    /// New nodes that have come too early.
+    /// Joiners that wait for their name to become free.
     pub(super) early: Vec<Early>,
-    /// All are looked at then: who has gone, and whose time is over.
+    /// When all requests are next checked for disconnected clients and timeouts.
     look_at: Instant,
-    /// Random bits for the next requests: the OS is asked for many at a time.
+    /// Random bits for the next request ids, fetched from the OS in bulk.
     random: Vec<[u8; 16]>,
 }
 
@@ -124,7 +125,7 @@ impl People {
         ticket
     }
 
-    /// A new number for a request to the owner.
+    /// Returns a new ticket for a request to the owner.
     pub(super) const fn ticket(&mut self) -> u64 {
         self.next += 1;
         self.next
@@ -136,7 +137,7 @@ impl People {
             && self.barriers.is_empty()
     }
 
-    /// What has been asked for by somebody who has gone without an answer.
+    /// Returns the commands whose clients have left without a reply.
     pub(super) fn late(&self) -> impl Iterator<Item = &String> {
         self.waiting.values().filter_map(|one| match &one.whom {
             Whom::Late(command) => Some(command),
@@ -144,13 +145,13 @@ impl People {
         })
     }
 
-    /// What the change waits for whose sender calls itself so.
+    /// Returns what the change with this waiter name is waiting for.
     pub(super) fn waits_for(&self, waiter: &str) -> Option<String> {
         let mut waiting = self.waiting.values().filter(|one| !one.waiter.is_empty());
         waiting.find(|one| one.waiter == waiter)?.waits_for.clone()
     }
 
-    /// Does this node wait for something that it has asked for itself?
+    /// Returns whether one of this node's own requests is pending.
     pub(super) fn is_asking(&self) -> bool {
         let mut waiting = self.waiting.values();
         waiting.any(|one| matches!(one.whom, Whom::Nobody))
@@ -158,7 +159,8 @@ impl People {
 
     pub(super) fn answered(&mut self, ticket: u64, answer: Answer) {
         if let Some(waiting) = self.waiting.get_mut(&ticket) {
-            // Who waits until it is everywhere hears of that next.
+            // A request that waits for all nodes need not be polled until they have applied the
+            // change.
             let is_half = waiting.patient && matches!(answer, Answer::Done { .. });
             waiting.has_news |= !is_half || waiting.everywhere;
             waiting.answer = Some(answer);
@@ -211,7 +213,7 @@ impl Service {
         self.change_since(ask, now());
     }
 
-    /// Judges a change that arrived at this time.
+    /// Validates a change request that arrived at `since`.
     pub(super) fn change_since(&mut self, ask: Ask, since: Instant) {
         if self.node.has_left() {
             return ask.reply.fail(self.left());
@@ -236,7 +238,7 @@ impl Service {
         }
     }
 
-    /// Asks the owner for it. `remarks` are told when it is done.
+    /// Queues a change for the owner. `remarks` are included in the reply once the change is done.
     pub(super) fn make(&mut self, ask: Ask, verb: Verb, goal: Option<Goal>, remarks: Vec<String>) {
         let terms: Option<Terms> = match ask.body() {
             Ok(terms) => terms,
@@ -295,7 +297,7 @@ impl Service {
         }
     }
 
-    /// Answers everybody for whom there is an answer, or no time left.
+    /// Replies to every request that is complete or has timed out.
     pub(super) fn answer_people(&mut self) {
         if !self.people.early.is_empty() {
             self.admit();
@@ -308,7 +310,7 @@ impl Service {
         if everybody {
             self.people.look_at = at + LOOK;
         }
-        // Whether a goal is reached may show in anything that has come.
+        // Any event may complete a goal, so requests with a goal are always checked.
         let is_due = |one: &Waiting| everybody || one.has_news || one.goal.is_some();
         let due = self.people.waiting.iter().filter(|(_, one)| is_due(one));
         let due: Vec<u64> = due.map(|(ticket, _)| *ticket).collect();
@@ -333,7 +335,7 @@ impl Service {
         }
     }
 
-    /// Gives back whoever has to wait on.
+    /// Replies to the request if possible, or returns it if it must keep waiting.
     fn answer(&self, now: Instant, waiting: Waiting, envelope: &mut Envelope) -> Option<Waiting> {
         if let Whom::Late(command) = &waiting.whom {
             let Some(answer) = &waiting.answer else {
@@ -342,7 +344,7 @@ impl Service {
             self.answer_late(command, answer);
             return None;
         }
-        // No owner can have heard of it.
+        // In this case no owner can have received the request.
         let in_vain = waiting.answer.is_none() && !self.node.has_belonged() && self.is_put_out();
         let mut waiting = match waiting.whom {
             Whom::Person(reply, _) if in_vain => {
@@ -362,7 +364,7 @@ impl Service {
         }
         let waits_for = match &waiting.answer {
             None => Some("the owner of the quorum disk to answer".to_owned()),
-            // A node that has left gets no more news, so it would wait for ever.
+            // A node that has left gets no more updates, so it would wait forever.
             Some(Answer::Done { position, .. })
                 if waiting.patient
                     && !(waiting.everywhere && self.knows(*position))
@@ -379,7 +381,8 @@ impl Service {
                         waiting.reached = None;
                         Some(misses)
                     }
-                    // Many a command ends as soon as it has begun, and a node's report may be about to come.
+                    // Many commands exit right after they start, and a node's report of that may be
+                    // in flight.
                     None if *changed && goal.is_some() && now < since + STEADY => {
                         Some("it to remain stable".to_owned())
                     }
@@ -452,7 +455,8 @@ impl Service {
         None
     }
 
-    /// Has this node's own copy got as far? It may have become a member a moment ago.
+    /// Returns whether the local replica has reached this position. The node may only just have
+    /// become a member.
     fn knows(&self, position: Position) -> bool {
         self.node.copy().reached(position) != Reached::NotYet
     }
@@ -494,10 +498,11 @@ impl Service {
     }
 }
 
-/// A node that has left asks no owner again, so only an answer that is under way can still come.
+/// How long a node that has left waits for a reply. It sends no retries, so only a reply that is
+/// already in flight can arrive.
 const LAST_ANSWER_MAX: Duration = Duration::from_secs(2);
 
-/// Who waits for news is looked at so often without any.
+/// Interval at which pending requests are checked even without an update.
 const LOOK: Duration = Duration::from_millis(20);
 
 pub(super) fn only_root() -> Problem {
@@ -505,7 +510,7 @@ pub(super) fn only_root() -> Problem {
     Problem::new(code::REFUSED, "only root may change the cluster", next)
 }
 
-/// An answer that is no "done".
+/// Converts an unsuccessful reply into an error.
 fn problem(answer: Answer) -> Problem {
     match answer {
         Answer::Refused { refusal } => Problem::new(refusal.code, refusal.text, ""),

@@ -1,4 +1,5 @@
-//! The resources that a change makes, or gives other parameters, and what the nodes that may run them say of each.
+//! The resources that a change creates or modifies, and the preflight findings of the nodes that
+//! may run them.
 
 use crate::kinds::handed_on::{HandedOn, by_resource, by_settings, is_known_there, script_of};
 use crate::kinds::standby::{self, Survey};
@@ -19,10 +20,10 @@ use std::path::Path;
 
 type Parameters = BTreeMap<String, String>;
 
-/// Services of systemd are asked for by their names.
+/// The resource type of systemd services, which are checked separately, by name.
 const UNIT: &str = "unit";
 
-/// A resource as it would be.
+/// A resource as it would be after the change.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Prospect {
@@ -30,40 +31,42 @@ pub(super) struct Prospect {
     name: String,
     kind: String,
     parameters: Parameters,
-    /// Its parameters so far; none of a new one.
+    /// The previous parameters, or `None` for a new resource.
     before: Option<Parameters>,
-    /// What it looks for may come with another resource of its group.
+    /// Whether another resource of the group may provide this one's prerequisites.
     is_brought: bool,
-    /// Its group has it already, so the command that makes it is typed again.
+    /// Whether the group already has the resource, as when the command that creates it is repeated.
     exists: bool,
-    /// Of a guest: the present rules for storage apply to it.
+    /// For a guest: whether the current storage rules apply to it.
     is_strict: bool,
 }
 
-/// What one node says of it.
+/// One node's findings for a planned resource.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct ProspectSeen {
     name: String,
-    /// Another one would do its work, where nothing could stop that in time: who, and what to take instead.
+    /// Set if another daemon would do the resource's work, where nothing could stop it in time: the
+    /// explanation, and the alternative to use.
     handed_on: Option<(String, String)>,
-    /// The script that tells what it starts, where that is not here.
+    /// The script that determines what the resource starts, if the node does not have it.
     unread: Option<String>,
-    /// Why it could not run here.
+    /// Why the resource could not run on the node.
     missing: Option<String>,
-    /// What is in the place of a new copy.
+    /// What the node found at the location of a new copy.
     survey: Option<Survey>,
 }
 
 impl ProspectSeen {
-    /// The name of a new replicated resource, and what is in the place of its copy.
+    /// Returns the name of a new replicated resource, and what was found at the location of its
+    /// copy.
     pub(super) fn survey(&self) -> Option<(&str, &Survey)> {
         Some((&self.name, self.survey.as_ref()?))
     }
 }
 
 impl Prospect {
-    /// What this change makes of resources, except systemd units.
+    /// Returns the resources that this change creates or modifies, except systemd units.
     pub(super) fn of(verb: &Verb, views: &Views) -> Vec<Self> {
         let mut found = Self::with_units(verb, views);
         found.retain(|one| one.kind != UNIT);
@@ -93,7 +96,7 @@ impl Prospect {
         })
     }
 
-    /// Does the same for the resources that differ between two states of a group.
+    /// Like `validate_change`, for the resources that differ between two states of a group.
     pub(super) fn validate_group(
         before: Option<&Group>,
         after: &Group,
@@ -178,7 +181,7 @@ impl Prospect {
         }
     }
 
-    /// None, if its parameters stay as they are.
+    /// Returns the modified resource, or `None` if its parameters are unchanged.
     fn changed(views: &Views, group: &str, name: &str, changed: &[(&str, &str)]) -> Option<Self> {
         let group = views.groups.get(group)?;
         let known: &Resource = group.resources.get(name)?;
@@ -199,7 +202,7 @@ impl Prospect {
         })
     }
 
-    /// The resources of a group that are new, or have another type or other parameters than before.
+    /// Returns the resources of a group that are new, or whose type or parameters have changed.
     pub(super) fn between(before: Option<&Group>, after: &Group) -> Vec<Self> {
         let all = kinds_in(after);
         let resources = after.resources.values().filter(|one| one.kind != UNIT);
@@ -221,7 +224,7 @@ impl Prospect {
         prospects.collect()
     }
 
-    /// Parameters can be set by their keys as well.
+    /// Returns the resources whose parameters are set directly through their database keys.
     fn configured(views: &Views, entries: &[(String, Value)]) -> Vec<Self> {
         let mut changed: BTreeMap<(&str, &str), Vec<(&str, &str)>> = BTreeMap::new();
         for (key, value) in entries {
@@ -249,7 +252,9 @@ impl Prospect {
         self.kind == COMMAND
     }
 
-    /// Does another one do its work from now on, as everybody can tell? What did so before runs on, with other parameters, too.
+    /// Returns an error if the settings alone show that the resource would start delegating its
+    /// work to another daemon. A resource that already did so may continue, even with new
+    /// parameters.
     pub(super) fn hands_on(&self) -> Option<Problem> {
         let handed_on = self.newly(by_settings)?;
         let (why, instead) = (handed_on.why(), handed_on.instead);
@@ -262,17 +267,18 @@ impl Prospect {
         find(&self.kind, &self.parameters).filter(|_| before.is_none())
     }
 
-    /// Can only a node that may run it tell who does its work?
+    /// Returns whether only a node that may run the resource can determine which process does its
+    /// work.
     pub(super) fn is_known_there(&self) -> bool {
         is_known_there(&self.kind, &self.parameters) || self.makes_copies()
     }
 
-    /// Whether it is a new replicated resource.
+    /// Returns whether this is a new replicated resource.
     pub(super) fn makes_copies(&self) -> bool {
         !self.exists && standby::is_replicated(&self.kind, &self.parameters)
     }
 
-    /// Looks at it on this node, which has this name in this cluster.
+    /// Inspects the resource on this node, given the names of the cluster and the node.
     pub(super) fn look(&self, (cluster, node): &(String, String)) -> ProspectSeen {
         let script = |parameters| script_of(&self.kind, parameters);
         let new = script(&self.parameters).filter(|new| {
@@ -308,7 +314,7 @@ impl Prospect {
     }
 
     fn missing(&self, place: Place) -> Option<String> {
-        // A guest names what its group brings.
+        // Guests are still checked, because a guest declares what its group provides.
         if self.is_brought && !self.is_guest() {
             return None;
         }
@@ -359,7 +365,7 @@ fn is_strict(resource: &Resource) -> bool {
     resource.given().contains_key(STRICT)
 }
 
-/// Is it a file, as the service finds it, which runs in `/`?
+/// Returns whether the program exists, resolved as for the service, which runs in `/`.
 fn is_there(program: &str) -> bool {
     if program.contains('/') {
         return Path::new("/").join(program).is_file();
@@ -368,13 +374,13 @@ fn is_there(program: &str) -> bool {
     env::split_paths(&folders).any(|folder| folder.join(program).is_file())
 }
 
-/// Has every resource this setting, whatever its type?
+/// Returns whether `name` is a setting that all resource types share.
 fn is_setting(name: &str) -> bool {
     let mut fields = fields_of("resources").iter();
     fields.any(|field| field.name == name && field.by == By::People)
 }
 
-/// The types of the resources of a group, and what each needs, by their names.
+/// The type and the dependencies of each resource of a group, by resource name.
 type Kinds<'a> = BTreeMap<&'a str, (&'a str, Vec<&'a str>)>;
 
 fn kinds_in(group: &Group) -> Kinds<'_> {
@@ -392,7 +398,8 @@ fn needs_in(settings: &[Setting]) -> Vec<&str> {
     needs.filter(|need| !need.is_empty()).collect()
 }
 
-/// Can what it uses come with one that is online before it, as files do with a disk? An address brings nothing.
+/// Returns whether a dependency may provide what this resource uses, as a disk provides files. An
+/// address provides nothing.
 fn is_brought(name: &str, all: &Kinds<'_>) -> bool {
     let (mut open, mut seen) = (vec![name], BTreeSet::new());
     while let Some(one) = open.pop() {
@@ -413,10 +420,10 @@ fn refused(name: &str, why: &str, next: impl Into<String>) -> Problem {
     Problem::new(code::REFUSED, format!("{name}: {why}"), next)
 }
 
-/// What the nodes have told, each by its name.
+/// The findings of each node, with the node's name.
 type Told = [(String, Vec<ProspectSeen>)];
 
-/// Does another one do the work of something, as a node has seen?
+/// Returns an error if any node has found that a resource delegates its work to another daemon.
 pub(super) fn handed_on(told: &Told) -> Option<Problem> {
     let mut all = told.iter().flat_map(|(_, all)| all);
     all.find_map(|one| {
@@ -425,7 +432,7 @@ pub(super) fn handed_on(told: &Told) -> Option<Problem> {
     })
 }
 
-/// Is there something of which no node can tell what it starts?
+/// Returns an error if no node has the script that determines what a resource starts.
 pub(super) fn unread(told: &Told) -> Option<Problem> {
     everywhere(told, |one| one.unread.as_ref()).map(|(name, nodes)| {
         let (node, script) = nodes[0];
@@ -443,7 +450,7 @@ pub(super) fn unread(told: &Told) -> Option<Problem> {
     })
 }
 
-/// Is there something that no node could run?
+/// Returns an error if some resource cannot run on any node.
 pub(super) fn missing(told: &Told) -> Option<Problem> {
     everywhere(told, |one| one.missing.as_ref()).map(|(name, nodes)| {
         let reasons = nodes.iter().map(|(node, why)| format!("{node}: {why}"));
@@ -467,7 +474,8 @@ pub(super) fn missing_somewhere(told: &Told) -> impl Iterator<Item = String> {
     })
 }
 
-/// The first resource of which every node says this, with what each says.
+/// Returns the first resource for which `finding` yields a text on every node, with each node's
+/// text.
 fn everywhere<'a>(
     told: &'a Told,
     says: impl Fn(&'a ProspectSeen) -> Option<&'a String>,

@@ -1,7 +1,9 @@
-//! The pulse: a small answer that tells a page whether anything has changed, and how the machines are.
+//! The pulse: a small response that shows a console page whether anything has changed, and the
+//! state of each machine.
 //!
-//! Its cost does not depend on the number of groups, so pages ask for it twice a second and for the status only after a
-//! change. Machines are asked for their memory only while somebody asks for the pulse.
+//! Its cost does not depend on the number of groups, so pages poll it twice a second and fetch the
+//! status only after a change. Machines are queried for their memory only while a client polls the
+//! pulse.
 
 pub use crate::service::documents::{Machine, Memory, Pulse};
 
@@ -17,14 +19,14 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem::discriminant;
 use std::time::Duration;
 
-/// The ticket of a [`Message::Look`] that asks only for [`Facts`]. An earlier version answers it with its whole check,
-/// which has the version too.
+/// The ticket of a [`Message::Look`] that asks only for [`Facts`]. An earlier version replies with
+/// its full self-check, which includes the version too.
 pub(super) const FACTS: u64 = u64::MAX;
 
-/// Facts are gathered at most this often.
+/// Minimum interval between two queries for facts.
 const GATHER_EVERY: Duration = Duration::from_secs(5);
 
-/// What a machine reports of itself.
+/// What a machine reports about itself.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Facts {
@@ -33,7 +35,7 @@ pub(super) struct Facts {
     memory: Option<Memory>,
 }
 
-/// What the machines have reported, each in which start of its service.
+/// The facts of each machine, with the incarnation that reported them.
 #[derive(Debug, Default)]
 pub(super) struct Gathered {
     facts: BTreeMap<NodeNumber, (Option<Life>, Facts)>,
@@ -78,7 +80,7 @@ impl Service {
         });
     }
 
-    /// A hash of what the status is made from, except the time.
+    /// Returns a hash of the inputs of the status, except the time.
     fn stamp(&self, now: Instant) -> u64 {
         let mut hash = DefaultHasher::new();
         (self.me, self.started, self.journal.last()).hash(&mut hash);
@@ -94,7 +96,8 @@ impl Service {
         hash.finish()
     }
 
-    /// Asks the members for their facts. An earlier version reads its disk for each answer, so it is asked only once.
+    /// Queries the members for their facts. An earlier version reads its disk for each reply, so it
+    /// is queried only once.
     fn gather(&mut self) {
         let known = &self.callers.gathered.facts;
         let asked = self.node.others().filter(|other| {
@@ -108,7 +111,7 @@ impl Service {
         self.read_facts(self.me);
     }
 
-    /// Reads this machine's facts for that node, on a thread of their own.
+    /// Reads this machine's facts for a requester, on a separate thread.
     pub(super) fn read_facts(&mut self, asker: NodeNumber) {
         let askers = &mut self.callers.gathered.askers;
         let is_reading = !askers.is_empty();
@@ -132,7 +135,7 @@ impl Service {
         }
     }
 
-    /// This machine's facts have been read.
+    /// Sends this machine's facts to the nodes that are waiting for them.
     pub(super) fn send_facts(&mut self, facts: &Facts) {
         let look = serde_json::to_vec(facts).unwrap_or_default();
         self.take_facts(self.me, &look);
@@ -142,7 +145,7 @@ impl Service {
         self.send(&askers, &Message::Looked { ticket, look });
     }
 
-    /// A machine has reported its facts.
+    /// Records the facts that a machine has reported.
     pub(super) fn take_facts(&mut self, from: NodeNumber, bytes: &[u8]) {
         if let Ok(facts) = serde_json::from_slice::<Facts>(bytes) {
             let other = self.node.others().find(|other| other.node == from);

@@ -1,11 +1,12 @@
-//! How current the answer to a read is.
+//! The consistency of reads.
 //!
-//! A read is answered from this node's replica, and marked as stale unless the node holds a lease
+//! A read is served from this node's replica, and marked as stale unless the node holds a lease
 //! that lets it act. A change counts as applied everywhere only when every such node has it.
 //!
-//! A read with `latest` first sends an empty change to the owner, as a barrier. The answer is a
-//! position that includes every change acknowledged before, so the read is linearizable once the
-//! replica is there. An owner with a valid proof writes nothing; an older version logs the barrier.
+//! A read with `latest` first sends an empty change to the owner, as a barrier. The reply is a
+//! position that includes every previously acknowledged change, so the read is linearizable once
+//! the replica reaches that position. An owner with a valid proof writes nothing; an older version
+//! logs the barrier.
 
 use super::{Service, canvass};
 use crate::host::now;
@@ -18,7 +19,8 @@ use std::collections::BTreeMap;
 /// The exit code for a temporary failure.
 const NOT_READY: u8 = 2;
 
-/// The reads that wait for their barriers, by ticket, each with the owner's answer once it is there.
+/// The reads that wait for their barriers, by ticket, each with the owner's reply once it has
+/// arrived.
 #[derive(Debug, Default)]
 pub(super) struct Barriers(BTreeMap<u64, (Ask, Option<Answer>)>);
 
@@ -27,7 +29,7 @@ impl Barriers {
         self.0.is_empty()
     }
 
-    /// Where the answer with this ticket belongs, if it is that of a barrier.
+    /// Returns the slot for the reply with this ticket, if the ticket belongs to a barrier.
     pub(super) fn answer_of(&mut self, ticket: u64) -> Option<&mut Option<Answer>> {
         self.0.get_mut(&ticket).map(|(_, answer)| answer)
     }

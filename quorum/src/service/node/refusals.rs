@@ -1,21 +1,24 @@
-//! Which of the others refuse this node: it was evicted, or another machine has its place.
+//! Tracks which other nodes refuse this node, because it was evicted or replaced by another
+//! machine.
 //!
-//! A node that has just joined is refused as well, by those that have not heard of it yet. Only what lasts means anything.
+//! A node that has just joined is also refused by nodes that do not know it yet, so only persistent
+//! refusals count.
 
 use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Whoever refuses this node again after this time means it: a new node is known to the others by then.
+/// A refusal is confirmed if it is repeated after this time, by which all nodes know a new node.
 const LASTS_AFTER: Duration = Duration::from_secs(1);
 
-/// The nodes that refuse this one: since when, and whether they have done so again.
+/// The nodes that refuse this node, each with the time of its first refusal and whether that is
+/// confirmed.
 #[derive(Debug, Default)]
 pub(super) struct Refusals(BTreeMap<NodeNumber, (Instant, bool)>);
 
 impl Refusals {
-    /// A node has refused this one. Does that show only now that it means it?
+    /// Records a refusal, and returns whether it has just become confirmed.
     pub(super) fn is_news(&mut self, at: Instant, node: NodeNumber) -> bool {
         let (since, lasts) = self.0.entry(node).or_insert((at, false));
         let is_news = !*lasts && at.saturating_since(*since) >= LASTS_AFTER;
@@ -23,14 +26,15 @@ impl Refusals {
         is_news
     }
 
-    /// It takes this one for a node. Of a copied machine it does so now and then: the next refusal counts.
+    /// Records that `node` accepts this node. A cloned machine is accepted intermittently, so the
+    /// next refusal counts immediately.
     pub(super) fn end(&mut self, node: NodeNumber) {
         if let Some((_, lasts)) = self.0.get_mut(&node) {
             *lasts = false;
         }
     }
 
-    /// Does anybody refuse it, and mean that?
+    /// Returns whether any refusal is confirmed.
     pub(super) fn is_any(&self) -> bool {
         self.0.values().any(|(_, lasts)| *lasts)
     }

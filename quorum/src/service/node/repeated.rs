@@ -1,17 +1,18 @@
-//! Trouble that lasts: the same words are told again now and then, and not each time that something was tried in vain.
+//! Throttles the reports of a persistent error, so that the same message is logged occasionally
+//! rather than after every failed attempt.
 
 use quorum_core::Instant;
 use std::time::Duration;
 
-/// It is told again so often while it lasts.
+/// Interval at which a persistent error is reported again.
 const TOLD_AGAIN: Duration = Duration::from_secs(600);
 
-/// What was told last, and when it is told again.
+/// The last reported message, and when to repeat it.
 #[derive(Debug, Default)]
 pub(super) struct Repeated(Option<(String, Instant)>);
 
 impl Repeated {
-    /// Is this to be told?
+    /// Returns whether this message should be reported now.
     pub(super) fn is_news(&mut self, at: Instant, what: &str) -> bool {
         let is_known = |(told, again_at): &(String, Instant)| told == what && at < *again_at;
         if self.0.as_ref().is_some_and(is_known) {
@@ -21,7 +22,7 @@ impl Repeated {
         true
     }
 
-    /// It is over.
+    /// Records that the error has cleared.
     pub(super) fn ends(&mut self) {
         self.0 = None;
     }

@@ -1,4 +1,4 @@
-//! The report for support: what every node knows, in one document that may leave the site.
+//! The support report: the state of every node, in one document that is safe to send off-site.
 
 use super::canvass::{Question, Replies};
 use super::{Service, clock, secrets};
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// A node reads two files of events for its part.
+/// Timeout for the nodes' replies. Each node has to read two journal files.
 const REPLY_MAX: Duration = Duration::from_secs(15);
 
 /// Each node contributes its latest events, at most this many.
@@ -25,7 +25,7 @@ impl Service {
         self.put_question(ask, &self.members(), Question::Report, REPLY_MAX);
     }
 
-    /// Returns the work of making this node's part, for another thread.
+    /// Returns a closure that builds this node's part, to be run on another thread.
     pub(super) fn own_report(&self) -> impl FnOnce() -> Value + Send + use<> {
         let now = clock();
         let seat = self.seat.clone();
@@ -34,7 +34,7 @@ impl Service {
         let up_for = now.at.saturating_since(self.started);
         move || {
             let mut status = status();
-            // The configuration has them, without secrets.
+            // Omit the parameters: the report's configuration has them, with secrets redacted.
             let groups = status.groups.iter_mut();
             for resource in groups.flat_map(|group| group.resources.values_mut()) {
                 resource.parameters.clear();
@@ -79,7 +79,7 @@ impl Service {
         }
     }
 
-    /// Returns the work of putting the parts together, for another thread.
+    /// Returns a closure that merges the nodes' parts, to be run on another thread.
     pub(super) fn support_report(
         &self,
         replies: Replies,
@@ -128,8 +128,8 @@ fn system() -> Option<String> {
     Some(name.trim_matches('"').to_owned())
 }
 
-/// Leaves out more than a local user is denied, because a report is sent to strangers. Returns the
-/// secrets that other texts may repeat.
+/// Redacts more than is hidden from local users, because the report goes to third parties. Returns
+/// the secrets that other texts may repeat.
 fn leave_out_secrets(config: &mut BTreeMap<String, String>) -> Vec<String> {
     let mut hidden = Vec::new();
     for (key, value) in config {
@@ -158,7 +158,7 @@ fn leave_out_secrets(config: &mut BTreeMap<String, String>) -> Vec<String> {
     hidden
 }
 
-/// Does it contain a URL with a user's name, and perhaps a password?
+/// Returns whether the value contains a URL with a user name, and possibly a password.
 fn has_login(value: &str) -> bool {
     let rest = value.split_once("://");
     rest.is_some_and(|(_, rest)| rest.contains('@'))

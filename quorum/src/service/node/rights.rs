@@ -1,9 +1,10 @@
 //! Publishes this node's right to run its groups, for the programs in them.
 //!
 //! Invariants:
-//! * the published end never exceeds the lease;
-//! * after a gap it moves on only under a lease whose position the copy has applied, since groups may have been given away;
-//! * it does not move while the file of a group is out of date.
+//! * the published deadline never exceeds the lease;
+//! * after a gap, the deadline advances only under a lease whose position the replica has applied,
+//!   since groups may have been reassigned;
+//! * the deadline does not advance while a group's file is out of date.
 
 use super::{Service, telling};
 use crate::host::now;
@@ -17,23 +18,26 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-/// The files, and what they hold. They outlive the service, as the groups do.
+/// The published files and their contents. Like the groups, the files outlive the service.
 #[derive(Debug)]
 pub(super) struct Rights {
     folder: PathBuf,
     until_file: Option<File>,
     until: Instant,
-    /// None for a file that an earlier life of the service has written.
+    /// The contents of each group's file, or `None` if an earlier incarnation of the service wrote
+    /// it.
     groups: BTreeMap<String, Option<Assigned>>,
-    /// The copy has been current in this life. Before that it may be older than the files.
+    /// Whether the replica has been current in this incarnation. Until then it may be older than
+    /// the files.
     is_trusted: bool,
-    /// The position that the files of the groups were written at, unless the cluster has changed since.
+    /// The position at which the groups' files were written, or `None` if the cluster has changed
+    /// since.
     written: Option<Position>,
     has_failed: bool,
 }
 
 impl Rights {
-    /// Goes on with the files below this folder.
+    /// Takes over the existing files under this directory.
     pub(super) fn open(run: &Path) -> Self {
         let folder = run.join(published::FOLDER);
         let names = fs::read_dir(&folder).into_iter().flatten().flatten();
@@ -54,12 +58,13 @@ impl Rights {
         }
     }
 
-    /// The cluster has changed.
+    /// Marks the groups' files as out of date after a change to the cluster.
     pub(super) const fn outdate(&mut self) {
         self.written = None;
     }
 
-    /// Moves the end on to that of the lease. `is_current`: the copy has applied the position of a lease that lasts.
+    /// Extends the deadline to the end of the lease. `is_current` means that the replica has
+    /// applied the position of a valid lease.
     fn prolong(&mut self, now: Instant, until: Instant, is_current: bool) -> io::Result<()> {
         if until <= self.until || !(is_current || now < self.until) {
             return Ok(());
@@ -113,7 +118,8 @@ impl Rights {
 }
 
 impl Service {
-    /// Brings the files up to date with the copy before a resource starts or stops, so that it finds its notice.
+    /// Updates the files from the replica before a resource starts or stops, so that the resource
+    /// sees its notice.
     pub(super) fn publish_rights_before_order(&mut self) {
         if self.resources.rights.written != Some(self.node.copy().position()) {
             self.resources.rights.outdate();
@@ -121,7 +127,7 @@ impl Service {
         self.publish_rights();
     }
 
-    /// Brings the files up to date with the lease, and with the copy if the cluster has changed.
+    /// Updates the files from the lease, and from the replica if the cluster has changed.
     pub(super) fn publish_rights(&mut self) {
         let (now, lease, rights) = (now(), self.node.lease(), &mut self.resources.rights);
         rights.is_trusted |= lease.acts(now);

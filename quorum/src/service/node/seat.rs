@@ -1,4 +1,5 @@
-//! What this machine knows of its place in a cluster, beside the database: how it reaches the disk, and where it listens.
+//! This machine's membership record, stored outside the database: how it reaches the disk, and
+//! where it listens.
 
 use super::super::comms::{Peer, Peers};
 use super::super::files;
@@ -12,7 +13,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-/// Beside it while the others are yet to be told of its new addresses.
+/// A marker file that exists next to the seat until the other nodes know this machine's new
+/// addresses.
 const MOVED: &str = "address-is-new";
 
 /// A node's seat.
@@ -26,33 +28,36 @@ pub struct Seat {
     pub node: u8,
     /// This node's name.
     pub own_name: String,
-    /// The quorum disk, the way this host names it.
+    /// The quorum disk's name on this host.
     pub disk: String,
-    /// The bytes of it that the cluster's log has; the whole disk when there is none.
+    /// The byte range of the cluster's log. If absent, the log fills the disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log_bytes: Option<(u64, u64)>,
-    /// The disk's world-wide name, where the cluster has come to it from another one.
+    /// The disk's world-wide name, if the cluster has moved to this disk from another.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wwid: Option<String>,
-    /// Somebody has said that this machine does without the disk until that answers.
+    /// Whether an operator has allowed this machine to run without the disk until the disk
+    /// responds.
     #[serde(default, skip_serializing_if = "is_no")]
     pub without_disk: bool,
-    /// It did, and what has changed meanwhile is not on the disk yet.
+    /// Whether the machine has run without the disk, and the changes from that time are not on the
+    /// disk yet.
     #[serde(default, skip_serializing_if = "is_no")]
     pub returns: bool,
     /// `pr` or `scsi2`.
     pub mode: String,
-    /// The set of times.
+    /// The timing profile.
     pub profile: String,
-    /// Where this node listens for heartbeats: one address for each network. Records have the port after that.
+    /// Where this node listens for heartbeats: one address for each network. Records use the next
+    /// higher port.
     pub listen: Vec<SocketAddr>,
-    /// The iSCSI initiator name, where the disk is reached so.
+    /// The initiator name, if the disk is accessed over iSCSI.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub initiator: Option<String>,
     /// The file with CHAP's names and secrets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chap_file: Option<PathBuf>,
-    /// The other nodes, as they were when this one joined: until its first copy of the database tells.
+    /// The other nodes at the time this node joined. Used until it has a replica of the database.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub known: Vec<Known>,
 }
@@ -63,10 +68,10 @@ const fn is_no(flag: &bool) -> bool {
 }
 
 impl Seat {
-    /// The seat in this folder; none when this machine belongs to no cluster.
+    /// Reads the seat from this directory. Returns `None` if this machine belongs to no cluster.
     ///
     /// # Errors
-    /// When it cannot be read, or is none.
+    /// When the file cannot be read or is invalid.
     pub fn read(folder: &Path) -> io::Result<Option<Self>> {
         let path = folder.join(FILE);
         match std::fs::metadata(&path) {
@@ -89,25 +94,25 @@ impl Seat {
         Ok(Some(seat))
     }
 
-    /// Keeps it in this folder, by rename.
+    /// Stores the seat in this directory, with an atomic rename.
     ///
     /// # Errors
-    /// When it cannot be written; the one before it is there still.
+    /// When the file cannot be written. The previous seat is then unchanged.
     pub fn write(&self, folder: &Path) -> io::Result<()> {
         std::fs::create_dir_all(folder)?;
         let text = serde_json::to_vec_pretty(self).map_err(io::Error::other)?;
         files::replace(&folder.join(FILE), 0o644, &text)
     }
 
-    /// Its addresses were changed on this machine, and the others are yet to be told.
+    /// Returns whether the addresses were changed on this machine and have not been announced yet.
     pub(super) fn is_moved(folder: &Path) -> bool {
         folder.join(MOVED).exists()
     }
 
-    /// Notes that, or that they know it.
+    /// Records whether an address change still has to be announced to the other nodes.
     ///
     /// # Errors
-    /// When the note cannot be made or taken away.
+    /// When the marker file cannot be created or removed.
     pub fn note_move(folder: &Path, is_moved: bool) -> io::Result<()> {
         let note = folder.join(MOVED);
         if is_moved {
@@ -119,10 +124,11 @@ impl Seat {
         }
     }
 
-    /// This machine belongs to no cluster any more; its copy of the database is another matter.
+    /// Removes the seat, so that this machine belongs to no cluster. The replica of the database is
+    /// not touched.
     ///
     /// # Errors
-    /// When it cannot be taken away.
+    /// When the file cannot be removed.
     pub fn forget(folder: &Path) -> io::Result<()> {
         match std::fs::remove_file(folder.join(FILE)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -130,7 +136,7 @@ impl Seat {
         }
     }
 
-    /// Can a service begin with it?
+    /// Returns whether a service can start with this seat.
     pub(super) fn is_whole(&self) -> bool {
         self.id().is_some() && self.mode().is_some() && self.profile().is_some()
     }
@@ -147,7 +153,7 @@ impl Seat {
         NodeNumber(self.node)
     }
 
-    /// The other nodes, as this one was told when it joined.
+    /// Returns the other nodes as they were listed when this node joined.
     #[must_use]
     pub fn known_peers(&self) -> Peers {
         let peers = self.known.iter().filter_map(|known| {
@@ -160,13 +166,13 @@ impl Seat {
         peers.collect()
     }
 
-    /// The protocol of arbitration.
+    /// The arbitration protocol.
     #[must_use]
     pub fn mode(&self) -> Option<Mode> {
         Mode::from_name(&self.mode)
     }
 
-    /// The set of times.
+    /// The timing profile.
     #[must_use]
     pub fn profile(&self) -> Option<Profile> {
         Profile::from_name(&self.profile)

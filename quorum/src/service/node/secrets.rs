@@ -1,24 +1,26 @@
-//! Every user of a machine may look at its cluster. A password among the parameters of a resource or an alert is for operators alone.
+//! Hides secrets from ordinary users. Every user of a machine may inspect its cluster, but only
+//! operators may see passwords in the parameters of resources and alerts.
 //!
-//! Parameters are known by their names: whoever names one otherwise is told in the documentation to keep its value in a file.
+//! Secret parameters are recognized by name. The documentation advises keeping a secret with any
+//! other name in a file.
 
 use super::documents::Status;
 use std::collections::BTreeMap;
 
-/// What stands in the place of a secret.
+/// The placeholder for a secret.
 const HIDDEN: &str = "(only root sees this)";
 
-/// A parameter with one of these in its name has a secret, in the agents that there are.
+/// Substrings that mark a parameter's name as secret, based on the existing agents.
 const WORDS: [&str; 4] = ["pass", "secret", "token", "credential"];
 
-/// Does a parameter with this name hold a secret?
+/// Returns whether a parameter with this name holds a secret.
 #[must_use]
 pub fn is_secret(parameter: &str) -> bool {
     let name = parameter.to_ascii_lowercase();
     WORDS.iter().any(|word| name.contains(word))
 }
 
-/// Hides them among the values of keys.
+/// Hides the secrets among these database values.
 pub(super) fn hide(values: &mut BTreeMap<String, String>) {
     for (key, value) in values {
         let parameter = key.rsplit_once("/parameters/").map(|(_, name)| name);
@@ -29,7 +31,7 @@ pub(super) fn hide(values: &mut BTreeMap<String, String>) {
     }
 }
 
-/// Hides them among the parameters of all resources.
+/// Hides the secrets among the parameters of all resources.
 pub(super) fn hide_in_status(status: &mut Status) {
     let groups = status.groups.iter_mut();
     let resources = groups.flat_map(|group| group.resources.values_mut());

@@ -13,7 +13,8 @@ const NAMED_MAX: usize = 4;
 /// The changes below one object: the rest of each key, and its new value unless it was deleted.
 struct Changes<'a>(Vec<(Vec<&'a str>, Option<&'a Value>)>);
 
-/// The sentence for a change. `who` is `user@node` for people, and otherwise a part of the cluster.
+/// Returns the sentence for a change. `who` is `user@node` for an operator, and otherwise names a
+/// component of the cluster.
 pub(super) fn of_change(who: &str, reason: &str, effects: &[Effect]) -> String {
     let person = who.rsplit_once('@');
     if person.is_none() && !reason.is_empty() {
@@ -72,7 +73,7 @@ fn deeds(objects: &Objects<'_>) -> String {
     if let (Some(((_, old), _)), Some(((_, new), _))) = (old, new) {
         return format!("renamed {old} to {new}");
     }
-    // What happens to a node is the cause of what happens to groups.
+    // List nodes first, because their changes cause those of groups.
     let others = objects.iter().filter(|((kind, _), _)| *kind != "nodes");
     let deeds = nodes.chain(others).map(|(&(kind, name), changes)| {
         let deed = match kind {
@@ -217,7 +218,7 @@ impl Changes<'_> {
         }
     }
 
-    /// Names the settings that people have changed.
+    /// Describes a change to any kind of object by listing the user settings that it changes.
     fn of_any(&self, kind: &str, name: &str) -> String {
         let object = format!("{} {name}", kind.trim_end_matches('s'));
         if self.is_gone() {

@@ -1,4 +1,4 @@
-//! What the journal tells of a node's events, for people.
+//! The human-readable journal entries for a node's events.
 
 use super::{Service, failures, sentences};
 use crate::host::now;
@@ -14,7 +14,7 @@ use quorum_core::update::{Aside, Contradiction, Copy, Found, Unlike};
 use std::net::SocketAddr;
 
 impl Service {
-    /// Tells what becomes of a resource on this node, with the operation that has ended so and what it took.
+    /// Logs a state change of a local resource, with the operation that caused it and its duration.
     pub(super) fn tell_of_resource(&mut self, news: &News) {
         if self.report_migration(news) {
             return;
@@ -28,7 +28,7 @@ impl Service {
             .resources
             .pending_since
             .remove(&(unit.group.clone(), unit.resource.clone()));
-        // A monitor says so again with each new remark of the resource.
+        // A monitor repeats `Online` with each new status message of the resource.
         let is_repeated =
             matches!(news, News::Online(_)) && self.state_here(unit) == Some(&State::Online);
         if is_repeated && asked_at.is_none() {
@@ -67,14 +67,15 @@ pub(super) fn trouble(part: &str, why: String) -> Happening {
     happening("trouble", &[part], format!("{part}: {why}"))
 }
 
-/// What is wrong with the files that travel with a resource.
+/// Returns the event for an error with a resource's followed files.
 pub(super) fn files(group: &str, resource: &str, why: &str) -> Happening {
     let name = format!("{group}.{resource}");
     let text = format!("files: {name}: {why}");
     happening("trouble", &["files", &name, group], text)
 }
 
-/// A monitor hung. It is about each resource that it kept, and its group.
+/// Returns the event for a hung monitor. It concerns each of the monitor's resources and their
+/// groups.
 pub(super) fn hung(units: &[Unit], text: String) -> Happening {
     let mut of = vec!["monitor".to_owned()];
     for Unit {
@@ -92,7 +93,7 @@ pub(super) fn hung(units: &[Unit], text: String) -> Happening {
     }
 }
 
-/// A service of systemd that is a resource.
+/// Returns an event about a systemd service that is a resource.
 pub(super) fn unit(text: String) -> Happening {
     happening("unit", &[], text)
 }
@@ -119,7 +120,7 @@ pub(super) fn of_store(notice: &StoreNotice) -> Happening {
     happening("copy", &[], text)
 }
 
-/// What is wrong between a copy and the log, in words.
+/// Describes a mismatch between a replica and the log.
 pub(super) const fn unlike(why: Unlike) -> &'static str {
     match why {
         Unlike::LogHasLost => "the disk has lost changes that it had acknowledged",
@@ -140,7 +141,7 @@ pub(super) fn refused(node: &str, why: &str) -> Happening {
     )
 }
 
-/// Two machines have the key of this node. The second one is not listened to.
+/// Returns the event for two machines that use one node's key. The second machine is ignored.
 pub(super) fn twin(node: &str, here: SocketAddr, there: SocketAddr) -> Happening {
     let text = format!(
         "two machines speak as {node}, at {here} and at {there}: the second one is a copy, and nobody listens to it. \
@@ -154,7 +155,7 @@ pub(super) fn network(node: &str, address: SocketAddr, works: bool) -> Happening
     happening("network", &[node], format!("{node} {how} at {address}"))
 }
 
-/// The interface by which this node is in a network.
+/// Returns the event for the failure or recovery of this node's interface on a network.
 pub(super) fn interface(node: &str, network: &str, fault: Option<&str>) -> Happening {
     let (kind, text) = match fault {
         Some(why) => (
@@ -169,13 +170,13 @@ pub(super) fn interface(node: &str, network: &str, fault: Option<&str>) -> Happe
     happening(kind, &[network, node], text)
 }
 
-/// What has become of a change whose caller had no answer in time.
+/// Returns the event for the outcome of a change whose client has timed out.
 pub(super) fn late_change(command: &str, became: &str) -> Happening {
     let text = format!("{command}, which had no answer in time, {became}");
     happening("late-change", &[], text)
 }
 
-/// Which disk is the quorum disk, and whether there is one.
+/// Returns an event about the choice or the availability of the quorum disk.
 pub(super) fn quorum_disk(text: String) -> Happening {
     happening("quorum-disk", &["disk"], text)
 }
@@ -184,7 +185,7 @@ pub(super) fn term_over(why: &str) -> Happening {
     happening("disk-ended", &[], format!("the quorum disk: {why}"))
 }
 
-/// Of the disk, only what changes who has it: the rest is told by `qctl disk watch`.
+/// Converts only the disk events that affect who holds the disk. `qctl disk watch` shows the rest.
 pub(super) fn of_disk(event: &DiskEvent) -> Option<Happening> {
     if matches!(event, DiskEvent::Held { .. }) {
         return Some(happening(
@@ -200,7 +201,7 @@ pub(super) fn of_disk(event: &DiskEvent) -> Option<Happening> {
     None
 }
 
-/// The disk refuses a node that had it, and did not defend it.
+/// Returns the event for a former owner that was fenced because it did not defend the disk.
 pub(super) fn fenced(node: &str) -> Happening {
     let text = format!("the quorum disk refuses {node} from now on: it did not defend it");
     happening("node-fenced", &[node], text)
@@ -215,7 +216,8 @@ pub(super) fn set_aside(aside: &Aside, node: &Node) -> Happening {
     happening("copy-set-aside", &[], text)
 }
 
-/// What becomes of a resource on this node. Its group's name leads to it, too.
+/// Returns the event for a state change of a local resource. It can also be found by the group's
+/// name.
 fn of_resource<'a>(news: &'a News, node: &str) -> Option<(&'a Unit, Happening)> {
     let (unit, kind, how) = match news {
         News::Online(unit) => (unit, "resource-online", "is online".to_owned()),
@@ -363,7 +365,8 @@ fn of_database(found: &Found, name: impl Fn(NodeNumber) -> String) -> Happening 
     }
 }
 
-/// What only a person can decide, and how.
+/// Describes a conflict between the log and a replica that only an operator can resolve, and how to
+/// do so.
 pub(super) fn contradiction(found: &Contradiction, node: &str) -> String {
     let Contradiction { log, copy, .. } = found;
     format!(
@@ -373,8 +376,9 @@ pub(super) fn contradiction(found: &Contradiction, node: &str) -> String {
     )
 }
 
-/// The changes behind a position, which the log has. An application may change its own keys thousands of times a second,
-/// and nobody would find a lost node among them.
+/// Returns events for the cluster changes that were logged after a position. Application keys are
+/// skipped, because they may change thousands of times a second and would bury events such as a
+/// lost node.
 pub(super) fn of_records(copy: &Copy, after: Position, wall_ms: u64) -> Vec<Happening> {
     let records = copy.records_after(after).into_iter().flatten();
     let mut events = Vec::new();
@@ -400,7 +404,7 @@ fn of_change(transaction: &Transaction, effects: &[Effect], wall_ms: u64) -> Opt
     let is_of_marks = |(Effect::Set(key, _) | Effect::Delete(key)): &Effect| {
         matches!(key.names().nth(2), Some("marks" | "current_at"))
     };
-    // The marks of a replicated group advance every minute, which is no event.
+    // The marks of a replicated group advance every minute, which is not worth an event.
     if who == super::copies::ASKED_BY && effects.len() == 2 && effects.iter().all(is_of_marks) {
         return None;
     }
@@ -416,7 +420,7 @@ fn of_change(transaction: &Transaction, effects: &[Effect], wall_ms: u64) -> Opt
         }
     }
     let mut text = sentences::of_change(who, reason, effects);
-    // A node that was away hears late what the others have done.
+    // A node that was offline learns of changes late, so include their original time.
     if wall_ms.abs_diff(transaction.at_ms) >= LATE_MS {
         text += &format!(", which was at {}", time_text(transaction.at_ms));
     }
@@ -430,7 +434,7 @@ fn of_change(transaction: &Transaction, effects: &[Effect], wall_ms: u64) -> Opt
     Some(change)
 }
 
-/// The last event of a cluster.
+/// Returns the event for the cluster's destruction.
 pub(super) fn destroyed(who: &str) -> Happening {
     let (user, node) = who.rsplit_once('@').unwrap_or((who, "this node"));
     let text = format!("{user} destroyed the cluster (from {node})");
@@ -440,7 +444,7 @@ pub(super) fn destroyed(who: &str) -> Happening {
 /// An event names at most this many of the objects that one change affects.
 const OBJECTS_MAX: usize = 64;
 
-/// What people hear when the whole cluster is held, or is so no more.
+/// Describes the start or the end of a cluster-wide hold.
 fn of_hold(effect: &Effect) -> Option<String> {
     let (Effect::Set(key, _) | Effect::Delete(key)) = effect;
     if key.as_str() != "cluster/held_until_ms" {
@@ -458,5 +462,5 @@ fn of_hold(effect: &Effect) -> Option<String> {
     })
 }
 
-/// Of what is heard so late people are told when it was.
+/// Delay in milliseconds from which an event includes the time at which the change was made.
 const LATE_MS: u64 = 10_000;

@@ -1,5 +1,6 @@
-//! A service of systemd becomes the cluster's on each node that may run its group. So those nodes are asked for it before a change
-//! names it, and the change is refused when one lacks it.
+//! Preflight checks of systemd services. The cluster takes over a service on every node that may
+//! run its group, so those nodes are queried before a change names the service. The change is
+//! refused if any of them lacks it.
 
 use crate::kinds::unit;
 use crate::service::admin::Problem;
@@ -8,24 +9,25 @@ use quorum_core::views::Views;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The type of such a resource, and its parameter.
+/// The resource type of systemd services, and the name of its parameter.
 const KIND: &str = "unit";
 
-/// What a node has of a service.
+/// One node's findings for a service.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct UnitSeen {
     unit: String,
     is_there: bool,
-    /// Why it cannot be used, although it is there.
+    /// Why the service cannot be used even though it exists.
     trouble: Option<String>,
-    /// It starts with the machine.
+    /// Whether the service starts at boot.
     is_enabled: bool,
-    /// Another one would do its work, where nothing could stop that in time: who, and what to take instead.
+    /// Set if another daemon would do the service's work, where nothing could stop it in time: the
+    /// explanation, and the alternative to use.
     handed_on: Option<(String, String)>,
 }
 
-/// The services that this change would make resources.
+/// Returns the services that this change would turn into resources.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "no other change names services"
@@ -95,7 +97,7 @@ pub(super) fn look(name: &str) -> UnitSeen {
     }
 }
 
-/// What is missing somewhere, and what to do about it.
+/// Returns an error, with advice, if a service is missing or unusable on any node.
 pub(super) fn lacks(seen: &[(String, Vec<UnitSeen>)]) -> Option<Problem> {
     let all = seen
         .iter()
@@ -134,7 +136,7 @@ pub(super) fn lacks(seen: &[(String, Vec<UnitSeen>)]) -> Option<Problem> {
     Some(Problem::new(code::REFUSED, missing.join("; "), next))
 }
 
-/// Which services start with no machine any more.
+/// Returns a remark for each service that will no longer start at boot.
 pub(super) fn leaves_boot(seen: &[(String, Vec<UnitSeen>)]) -> Vec<String> {
     let mut nodes: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (node, units) in seen {

@@ -1,24 +1,26 @@
-//! Questions and replies that wait for their connection.
+//! Queries and replies that wait for their connection.
 //!
-//! A node is heard before messages can be sent to it, for example just after its service has started. The node's own
-//! messages are repeated by its machines when the link comes up. What an operator's command asks is sent only once.
+//! A node's heartbeats can arrive before messages can be sent to it, for example just after its
+//! service has started. The state machines repeat their own messages when the link comes up, but a
+//! query for an operator's command is sent only once.
 
 use quorum_core::Instant;
 use quorum_core::ids::NodeNumber;
 use std::time::Duration;
 
-/// No inquiry waits less, so no question is sent after its sender has reported the node as silent.
+/// How long a message is kept. No query has a shorter timeout, so none is sent after its sender has
+/// reported the node as unresponsive.
 const WAITS_MAX: Duration = Duration::from_secs(2);
 
-/// Of all that wait. A report for support is the largest.
+/// Maximum total size of the queued messages. A support report is the largest message.
 const BYTES_MAX: usize = 8 << 20;
 
-/// In the order in which they were to be sent.
+/// The queued messages, in sending order.
 #[derive(Default)]
 pub(super) struct Unsent(Vec<(NodeNumber, Instant, Vec<u8>)>);
 
 impl Unsent {
-    /// Keeps a message, if there is room.
+    /// Queues a message, if there is room.
     pub(super) fn keep(&mut self, now: Instant, to: NodeNumber, message: Vec<u8>) {
         self.0.retain(|(_, until, _)| now < *until);
         let bytes: usize = self.0.iter().map(|(.., message)| message.len()).sum();
@@ -27,7 +29,7 @@ impl Unsent {
         }
     }
 
-    /// Those for this node that are not too old.
+    /// Removes and returns the unexpired messages for this node.
     pub(super) fn take(&mut self, now: Instant, node: NodeNumber) -> Vec<Vec<u8>> {
         self.0.retain(|(_, until, _)| now < *until);
         let taken = self.0.extract_if(.., |(to, ..)| *to == node);

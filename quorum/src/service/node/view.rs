@@ -1,4 +1,4 @@
-//! What a node knows, as documents.
+//! Builds the status and plan documents from a node's state.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -23,10 +23,11 @@ fn ms(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// What is wrong with a machine that knows nothing of the others.
+/// The problem reported by a machine that is cut off from all networks.
 const CUT_OFF: &str = "no network leads to this machine, so it cannot reach the other nodes: look at its cables and its switch";
 
-/// The whole cluster; `troubles` is what is wrong with the quorum disk.
+/// Returns the status of the whole cluster. `troubles` are the problems that the caller has found,
+/// such as those of the quorum disk.
 pub(super) fn status(
     node: &Node,
     seat: &Seat,
@@ -76,11 +77,11 @@ pub(super) fn status(
         Some(set) => Some(super::disks::document(set)),
         None => set.map(|set| super::disks::document_without_owner(set, votes)),
     };
-    // Whoever has just booted says more about that.
+    // A node that has had no link since boot reports a more specific problem.
     if node.hears_nobody_by_itself() && !node.waits_for_link() && nodes.len() > 1 {
         problems.push(CUT_OFF.to_owned());
     }
-    // Whoever leaves is away because somebody wanted that.
+    // A leaving node is not a problem, because its absence is intended.
     let is_missed = |one: &&NodeDocument| one.state == "offline" && !one.leaving;
     for one in nodes.iter().filter(is_missed) {
         problems.push(format!("{} is offline", one.name));
@@ -90,7 +91,7 @@ pub(super) fn status(
     if owner.is_some() {
         problems.extend(gaps(&seen, votes));
     }
-    // Whoever names a single node for a group wants it to have nowhere else to go.
+    // A group that is restricted to one node is meant to have no failover target.
     let is_pinned = |group: &Group| {
         let group = node.views().groups.get(&group.name);
         group.is_some_and(|group| group.only.len() == 1)
@@ -104,7 +105,8 @@ pub(super) fn status(
             _ => problems.push(format!("{} {}", group.name, group.why)),
         }
     }
-    // The cause is among the problems already, or is a cluster of two without a witness.
+    // Show no failover target where quorum would be lost. The cause is already among the problems,
+    // or is a two-node cluster without a witness.
     for one in nodes
         .iter()
         .filter(|one| owner.is_none() || votes.without(&one.name).is_some())
@@ -160,7 +162,7 @@ fn lagging(node: &Node, now: Now) -> impl Iterator<Item = String> {
     })
 }
 
-/// A problem for each quorum disk or member that works, and that a member does not reach.
+/// Returns a problem for each working quorum disk or member that some member cannot reach.
 fn gaps(seen: &Seen, votes: &Votes) -> Vec<String> {
     // A member that has just returned may still be in the reports of the others.
     const SETTLED: Duration = Duration::from_secs(5);
@@ -192,7 +194,8 @@ fn nodes(node: &Node, seen: &Seen, now: Now, owner: Option<&str>) -> Vec<NodeDoc
             .clone()
             .filter(|group| group.node() == Some(&one.name));
         let how = seen.nodes.get(&one.name);
-        // A node whose lease ended for lack of changes needs an open port, not a start.
+        // A node whose lease expired because it receives no changes is not offline: it needs an
+        // open port, not a start.
         let is_up = how.is_some_and(|how| how.member) || lagging.contains(&one.number);
         let state = match (is_up, one.paused) {
             (true, true) => "paused",
@@ -217,7 +220,7 @@ fn nodes(node: &Node, seen: &Seen, now: Now, owner: Option<&str>) -> Vec<NodeDoc
     nodes
 }
 
-/// All groups.
+/// Returns the status of all groups.
 pub(super) fn groups(node: &Node, seen: &Seen, now: Now) -> Vec<Group> {
     let database = node.copy().database();
     let next = placement::if_its_node_fails(database, seen, now.clock);
@@ -266,7 +269,7 @@ fn obstacles(standing: &Standing) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// How a group stands, in one word.
+/// Returns a group's state as one word.
 pub(super) const fn word(state: &State) -> &'static str {
     match state {
         State::Online(_) => "online",
@@ -278,7 +281,8 @@ pub(super) const fn word(state: &State) -> &'static str {
     }
 }
 
-/// How a group stands, in one word and in many. What has failed and may stay so leaves the rest online.
+/// Returns a group's state as one word and as a phrase. A group with a tolerated failure stays
+/// online as long as other resources run.
 fn told(state: &State, resources: &BTreeMap<String, Resource>) -> (&'static str, String) {
     let runs = resources.values().any(|one| one.state == "online");
     match (state, fault(resources)) {
@@ -290,7 +294,7 @@ fn told(state: &State, resources: &BTreeMap<String, Resource>) -> (&'static str,
     }
 }
 
-/// What has failed of a group.
+/// Describes the first failed resource of a group.
 fn fault(resources: &BTreeMap<String, Resource>) -> Option<String> {
     let (name, one) = faulty(resources)?;
     let why = one.why.as_deref().unwrap_or("the reason is unknown");
@@ -309,20 +313,20 @@ fn faulty(resources: &BTreeMap<String, Resource>) -> Option<(&String, &Resource)
     resources.find(|(_, one)| ["failed", "left over"].contains(&one.state.as_str()))
 }
 
-/// What has failed of a group that counts as online: the resource, and how it came.
+/// Returns the name and the fault of a failed resource in a group that counts as online.
 pub(super) fn fault_of(node: &Node, group: &quorum_core::views::Group) -> Option<(String, String)> {
     let resources = resources(node, group);
     let name = faulty(&resources)?.0.clone();
     Some((name, fault(&resources)?))
 }
 
-/// Is some of the group being started?
+/// Returns whether any resource of the group is starting.
 pub(super) fn is_tried(node: &Node, group: &quorum_core::views::Group) -> bool {
     let resources = resources(node, group);
     resources.values().any(|one| one.state == "starting")
 }
 
-/// What the node that has this group has told of it last.
+/// Returns the latest report on this group from the node that it is assigned to.
 fn report<'a>(node: &'a Node, group: &quorum_core::views::Group) -> Option<&'a resource::Report> {
     let mut nodes = node.views().nodes.values();
     let on = nodes.find(|one| Some(one.name.as_str()) == group.node())?;
@@ -378,7 +382,7 @@ fn resources(node: &Node, group: &quorum_core::views::Group) -> BTreeMap<String,
         .collect()
 }
 
-/// Who would take what, and when.
+/// Predicts which node would take over each group, and when.
 pub(super) fn plan(
     node: &Node,
     times: &ClusterTimes,

@@ -1,11 +1,11 @@
-//! Whoever watches keys of the database: first what stands there, then each change, in order and without a gap.
+//! Watches on database keys: a snapshot first, then every change, in order and without gaps.
 //!
 //! ```text
-//!   copy of the database ──from the watcher's position on──► a few documents ──► its stream
+//!   replica ──from the watcher's position──► bounded queue ──► the watcher's stream
 //! ```
 //!
-//! A watcher that reads slowly is told later. Nothing is kept for it but its position; when the next change is gone by then,
-//! it gets everything anew.
+//! A slow watcher gets its updates later. Only its position is stored; if the replica has discarded
+//! the next change by then, the watcher gets a new snapshot.
 
 pub use crate::service::documents::Seen;
 
@@ -21,13 +21,14 @@ use std::sync::mpsc::{RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// Documents that wait for one reader.
+/// Maximum number of updates queued for one watcher.
 const WAITING_MAX: usize = 64;
 
-/// So many changes are looked at for one watcher before the service goes on with its own work.
+/// Maximum number of changes processed for one watcher before the service continues with other
+/// work.
 const AT_ONCE: usize = 1000;
 
-/// Whether anybody still reads is looked at so often.
+/// Interval between checks that the client is still connected.
 const LOOK: Duration = Duration::from_secs(1);
 
 impl Seen {
@@ -59,7 +60,7 @@ impl Seen {
                 }
                 Effect::Set(..) => {}
                 Effect::Delete(key) => {
-                    // What was set before it in the same change is gone.
+                    // A deletion also removes keys that were set earlier in the same change.
                     seen.set.retain(|set, _| !is_at_or_below(set, key.as_str()));
                     if is_watched(key, below) || is_at_or_below(below, key.as_str()) {
                         seen.deleted.push(key.to_string());
@@ -71,7 +72,7 @@ impl Seen {
     }
 }
 
-/// A value as clients get it. A node's fingerprint reads the same at every protocol level.
+/// Formats a value for clients. A node's fingerprint reads the same at every protocol level.
 pub(super) fn shown(key: &Key, value: &Value) -> String {
     let is_fingerprint = || {
         key.below("nodes")
@@ -92,10 +93,11 @@ fn is_at_or_below(key: &str, above: &str) -> bool {
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// What comes next for a watcher. It is put into words where that holds up nobody else.
+/// The next update for a watcher. It is formatted on the stream's thread, where that delays nothing
+/// else.
 #[derive(Debug)]
 enum Next {
-    /// Everything that stands there.
+    /// A snapshot of the database.
     All(Box<Database>),
     Change(Record),
 }
@@ -119,18 +121,18 @@ impl Next {
 #[derive(Debug)]
 struct Watch {
     below: String,
-    /// Where it is; none when it gets everything first.
+    /// The watcher's position, or `None` if it needs a snapshot first.
     after: Option<Position>,
     next: SyncSender<Next>,
     reader: Weak<()>,
 }
 
-/// All who watch.
+/// All active watches.
 #[derive(Debug, Default)]
 pub(super) struct Watches(Vec<Watch>);
 
 impl Watches {
-    /// Somebody watches from now on.
+    /// Starts a watch.
     pub(super) fn add(&mut self, ask: Ask, below: String, after: Option<Position>) {
         let sees_secrets = ask.who.is_operator();
         let (next, queue) = sync_channel::<Next>(WAITING_MAX);
@@ -161,14 +163,14 @@ impl Watches {
         });
     }
 
-    /// Tells everybody what is new to them. It waits for nobody.
+    /// Sends each watcher its new changes, without blocking.
     pub(super) fn go_on(&mut self, copy: &Copy) {
         self.0.retain_mut(|watch| watch.go_on(copy));
     }
 }
 
 impl Watch {
-    /// False when nobody reads any more.
+    /// Queues this watcher's new changes. Returns `false` once the client has disconnected.
     fn go_on(&mut self, copy: &Copy) -> bool {
         for _ in 0..AT_ONCE {
             if self.reader.strong_count() == 0 {

@@ -1,4 +1,4 @@
-//! Who may ask for what.
+//! Access control: rights, tokens and HTTPS settings.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -50,33 +50,33 @@ pub struct WhoAmI {}
 /// A caller, as the node knows it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Caller {
-    /// The name of its token, or its user and the node: `anna@b`.
+    /// The name of the caller's token, or the user and the node, as in `anna@b`.
     pub name: String,
-    /// What it may do.
+    /// The caller's right.
     pub may: May,
-    /// The groups that it may operate. Empty: its right is not limited to groups.
+    /// The groups that the caller may operate. Empty if the right is not limited to groups.
     pub groups: Vec<String>,
 }
 
 /// Exchanges a token for a session cookie. Only over HTTPS.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogIn {
-    /// What `qctl access grant` has printed.
+    /// The token that `qctl access grant` printed.
     pub token: String,
 }
 
-/// Without the token.
+/// Omits the token.
 impl fmt::Debug for LogIn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("LogIn").finish_non_exhaustive()
     }
 }
 
-/// Ends the session, and returns whose it was. Only over HTTPS.
+/// Ends the session, and returns the caller that it belonged to. Only over HTTPS.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct LogOut {}
 
-/// Returns whether the nodes answer over HTTPS, and the tokens that they accept.
+/// Returns whether the nodes serve HTTPS, and the tokens that they accept.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct GetAccess {}
 
@@ -85,58 +85,60 @@ pub struct GetAccess {}
 pub struct Access {
     /// The node that was asked.
     pub seen_by: String,
-    /// The settings for all nodes; none while access is closed.
+    /// The settings for all nodes; null while access is closed.
     pub open: Option<OpenAccess>,
-    /// What this node has made of them; none until it has tried.
+    /// The result of applying the settings on this node; null until it has tried.
     pub listening: Option<Listening>,
     /// The tokens, without their secrets.
     pub tokens: Vec<Grant>,
 }
 
-/// Where one node answers over HTTPS.
+/// Where one node serves HTTPS.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Listening {
-    /// One for each address.
+    /// One URL for each listen address.
     pub urls: Vec<String>,
-    /// The SHA-256 of its certificate.
+    /// The SHA-256 of the node's certificate.
     pub fingerprint: Option<String>,
-    /// What does not work.
+    /// Any errors in applying the settings.
     pub troubles: Vec<String>,
 }
 
 /// A token, without its secret.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Grant {
-    /// Whose it is.
+    /// The name of the token's holder.
     pub name: String,
-    /// What it may do.
+    /// The token's right.
     pub may: May,
-    /// The groups that it may operate. Empty: its right is not limited to groups.
+    /// The groups that the token may operate. Empty if the right is not limited to groups.
     pub groups: Vec<String>,
-    /// When it expires, in UTC.
+    /// When the token expires, in UTC.
     pub until: Option<String>,
-    /// That time has passed.
+    /// Whether the token has expired.
     pub expired: bool,
 }
 
-/// Makes every node answer over HTTPS, replacing any earlier settings.
+/// Makes every node serve HTTPS, replacing any earlier settings.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct OpenAccess {
     /// The TCP port.
     pub port: u16,
-    /// Listen only in this network; without it, on the addresses that the nodes use for each other.
+    /// The only network to listen on. By default, nodes listen on the addresses that they use for
+    /// each other.
     pub network: Option<String>,
     /// Further host names for the nodes' own certificates.
     pub hosts: Vec<String>,
-    /// The absolute path of a certificate chain in PEM, on every node; without it, each node makes its own.
+    /// The absolute path of a certificate chain in PEM, on every node. By default, each node
+    /// generates its own.
     pub certificate: Option<String>,
-    /// The absolute path of its private key.
+    /// The absolute path of the certificate's private key.
     pub key: Option<String>,
 }
 
 impl OpenAccess {
-    /// The port that follows the two which the nodes use for each other.
+    /// The default port, which follows the two that the nodes use for each other.
     pub const PORT: u16 = 3345;
 }
 
@@ -152,30 +154,31 @@ impl Default for OpenAccess {
     }
 }
 
-/// Stops answering over HTTPS. The tokens are kept.
+/// Stops serving HTTPS. The tokens are kept.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct CloseAccess {}
 
-/// Accepts a token from now on.
+/// Registers a token.
 ///
-/// The caller makes the token: `qctl_` and 32 random bytes in URL-safe base 64. Only its hash is sent.
+/// The caller generates the token: `qctl_` and 32 random bytes in URL-safe base 64. Only its hash
+/// is sent.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct GrantAccess {
-    /// Whose token it is.
+    /// The name of the token's holder.
     pub name: String,
     /// The SHA-256 of the token, in lower-case hexadecimal digits.
     pub sha256: String,
-    /// What it may do.
+    /// The token's right.
     pub may: May,
-    /// With `operate`: only these groups.
+    /// Limits the `operate` right to these groups.
     #[serde(default)]
     pub groups: Vec<String>,
-    /// It expires after this time.
+    /// The token's lifetime, in milliseconds.
     #[serde(default)]
     pub for_ms: Option<u64>,
 }
 
-/// Ends a token, with its sessions.
+/// Revokes a token and ends its sessions.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct RevokeAccess {
     /// The name of the token.

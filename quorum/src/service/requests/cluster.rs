@@ -1,76 +1,77 @@
-//! The cluster as a whole, and this machine's part in it.
+//! Requests about the cluster as a whole, and this machine's membership in it.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Stops all groups, which are wanted still.
+/// Stops all groups, but remembers which of them should run.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct StopCluster {}
 
-/// Runs again what was wanted when the cluster was stopped.
+/// Starts the groups that were meant to run when the cluster was stopped.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct StartCluster {}
 
-/// Has no group checked, restarted or moved for some time.
+/// Suspends checks, restarts and moves of all groups for a limited time.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct HoldCluster {
-    /// How long from now on.
+    /// The duration of the hold, in milliseconds from now.
     pub for_ms: u64,
 }
 
-/// Looks after the groups again.
+/// Ends the cluster-wide hold.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct UnholdCluster {}
 
-/// Goes to another quorum disk, which has an empty log already.
+/// Moves the cluster to another quorum disk, which must already have an empty log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct WantDisk {
     /// The disk.
     pub disk: NewDisk,
 }
 
-/// Wants these quorum disks. Each new one has an empty log already. The answer comes when the wish is in the log; `disks` of the
-/// status shows how far it is.
+/// Sets the desired quorum disks. Each new disk must already have an empty log. The response is
+/// sent once the request is in the log; `disks` in the status shows the progress.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct WantDisks {
-    /// One, three or five.
+    /// The voting disks: one, three or five.
     pub disks: Vec<NewDisk>,
-    /// Those that stand by.
+    /// The spare disks.
     #[serde(default)]
     pub spares: Vec<NewDisk>,
-    /// The single quorum disk; without meaning once the cluster has a set.
+    /// The current single quorum disk. Ignored once the cluster has a set.
     pub present: NewDisk,
 }
 
-/// Asks every node whether the quorum disks may be given up for a recovery on this one.
+/// Asks every node whether the quorum disks may be given up for a recovery on this node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct GiveUpDisks {
-    /// The nodes that are off, by a person's word. Every other one has to answer.
+    /// The nodes that the operator confirms are off. All other nodes must reply.
     #[serde(default)]
     pub without: Vec<String>,
-    /// Each node notes that it takes none of the disks any more. Else nothing is changed.
+    /// If true, each node records that it will no longer take any of the disks. Otherwise nothing
+    /// changes.
     #[serde(default)]
     pub binds: bool,
-    /// They all have, and this node's service ends. Its answer may not come.
+    /// Stops this node's service after all nodes have given up the disks. The response may be lost.
     #[serde(default)]
     pub ends: bool,
 }
 
-/// Every node that is on agrees.
+/// Confirms that every running node agrees.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct GivenUp {
-    /// How far the copy of the database is on each of them.
+    /// The position of each of those nodes' database replicas, by node name.
     pub copies: std::collections::BTreeMap<String, String>,
 }
 
 /// A quorum disk.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NewDisk {
-    /// Its world-wide name.
+    /// The disk's world-wide name.
     pub wwid: String,
-    /// How the node that is asked names it.
+    /// The disk's name on the node that receives the request.
     pub name: String,
-    /// The bytes of the disk that the log has; none: all.
+    /// The byte range of the log; null for the whole disk.
     #[serde(default)]
     pub log_bytes: Option<(u64, u64)>,
 }
@@ -78,59 +79,60 @@ pub struct NewDisk {
 /// Lets one more machine join.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Invite {
-    /// How long the invitation is good for.
+    /// How long the invitation is valid, in milliseconds.
     pub for_ms: u64,
-    /// The node whose place the new one takes.
+    /// The node that the new one replaces.
     #[serde(default)]
     pub replaces: Option<String>,
 }
 
-/// What a new machine has to show.
+/// The invitation that a new machine must present.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Invitation {
-    /// A secret.
+    /// The secret token.
     pub token: String,
 }
 
-/// Has this machine forget its cluster, which it must have left. Its service ends.
+/// Makes this machine forget its cluster, which it must have left. Its service exits.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ForgetCluster {}
 
 /// The cluster that was forgotten.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Forgotten {
-    /// Its name.
+    /// The cluster's name.
     pub cluster: String,
 }
 
-/// Has this machine take part again. Its service begins a new life, if it had left.
+/// Makes this machine take part in its cluster again. If it had left, its service restarts.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ReturnToCluster {
-    /// It need not wait for a network: every other machine is off.
+    /// Confirms that every other machine is off, so this one need not wait for a network.
     pub alone: bool,
-    /// What the quorum disk has counts, and this machine's own changes are set aside.
+    /// Adopts the state on the quorum disk, and sets this machine's own changes aside.
     pub from_disk: bool,
 }
 
-/// What this machine was before.
+/// The machine's state before it returned.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Returned {
-    /// It had left.
+    /// Whether the machine had left the cluster.
     pub had_left: bool,
 }
 
-/// Runs the services on this machine without the quorum disk, which does not answer, until it does.
+/// Runs the groups on this machine without the unresponsive quorum disk, until the disk responds
+/// again.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct GoAlone {
-    /// Every other machine is off. It is refused without this.
+    /// Confirms that every other machine is off. The request is refused without it.
     pub yes: bool,
 }
 
-/// What came of that.
+/// The result of the request to run without the quorum disk.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct WentAlone {
-    /// It was not so before.
+    /// False if the machine was already running without the disk.
     pub changed: bool,
 }

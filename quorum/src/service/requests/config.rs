@@ -4,25 +4,25 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The values at a key and below it, by their keys.
+/// Returns the values at and below a key.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct GetConfig {
-    /// The key; all of the database, if it is empty.
+    /// The key, or empty for the whole database.
     pub below: String,
 }
 
-/// What stands at a key and below it, and then each change.
+/// Streams the current values at and below a key, and then each change.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct WatchConfig {
-    /// The key; all of the database, if it is empty.
+    /// The key, or empty for the whole database.
     pub below: String,
-    /// Only what comes behind this position.
+    /// Streams only the changes after this position.
     pub after: Option<String>,
 }
 
-/// Sets keys, all of them or none.
+/// Sets several keys atomically.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SetConfig {
@@ -30,7 +30,7 @@ pub struct SetConfig {
     pub entries: BTreeMap<String, String>,
 }
 
-/// Deletes a key; one of an application with everything below it.
+/// Deletes a key. An application's key is deleted with everything below it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DeleteConfig {
     /// The key.

@@ -4,19 +4,19 @@ use super::{NewResource, Settings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Makes a group, which is to run from then on.
+/// Creates a group and starts it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct CreateGroup {
-    /// Its name.
+    /// The group's name.
     pub group: String,
-    /// Its settings, such as `prefer`.
+    /// The group's settings, such as `prefer`.
     pub settings: Settings,
-    /// What it is made of.
+    /// The group's resources.
     pub resources: Vec<NewResource>,
 }
 
-/// Runs a group, and forgets its failures.
+/// Starts a group, and clears its failures.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct StartGroup {
     /// The group.
@@ -30,7 +30,7 @@ pub struct StopGroup {
     pub group: String,
 }
 
-/// Stops a group and starts it where it is.
+/// Restarts a group on its current node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct RestartGroup {
     /// The group.
@@ -42,7 +42,7 @@ pub struct RestartGroup {
 pub struct MoveGroup {
     /// The group.
     pub group: String,
-    /// Where to; the best other node without it.
+    /// The target node. By default, the best other node is chosen.
     #[serde(default)]
     pub to: Option<String>,
 }
@@ -52,43 +52,43 @@ pub struct MoveGroup {
 pub struct SetGroup {
     /// The group.
     pub group: String,
-    /// Those that change.
+    /// The settings to change.
     #[serde(default)]
     pub settings: Settings,
 }
 
-/// Has a group neither checked, restarted nor moved.
+/// Suspends checks, restarts and moves of a group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct HoldGroup {
     /// The group.
     pub group: String,
 }
 
-/// Has the cluster look after a group again.
+/// Ends the hold on a group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct UnholdGroup {
     /// The group.
     pub group: String,
 }
 
-/// Stops a group, and forgets it.
+/// Stops and deletes a group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DeleteGroup {
     /// The group.
     pub group: String,
-    /// It is refused without this.
+    /// Confirms the deletion. The request is refused without it.
     #[serde(default)]
     pub yes: bool,
 }
 
-/// Says that a node that does not answer runs no part of a group any more.
+/// Declares that an unreachable node no longer runs any part of a group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ReleaseGroup {
     /// The group.
     pub group: String,
     /// The node.
     pub node: String,
-    /// Somebody has seen to it. It is refused without this.
+    /// Confirms that the operator has made sure of this. The request is refused without it.
     #[serde(default)]
     pub yes: bool,
 }

@@ -1,4 +1,4 @@
-//! What is only looked at.
+//! Read-only requests.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -7,52 +7,53 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct GetStatus {}
 
-/// Whether anything has changed, and how the machines are. It is cheap enough to ask for several times a second.
+/// Returns a change indicator and the state of each machine. It is cheap enough to poll several
+/// times a second.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct GetPulse {}
 
-/// All networks, and how each node stands there.
+/// Returns all networks, with each node's state on them.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct GetNetworks {}
 
-/// What needs attention before a node fails. Every node looks at itself for it.
+/// Runs a self-check on every node, and returns what needs attention before a node fails.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct GetCheck {
-    /// `members`: only those that take part at the moment are asked.
+    /// With `members`, only the current members are checked.
     pub of: Option<String>,
 }
 
-/// This node's figures, for monitoring.
+/// Returns this node's metrics.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct GetMetrics {}
 
-/// What a change waits for that is under way.
+/// Returns what a pending change is waiting for.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct GetWaiting {
-    /// The name that its sender has given itself.
+    /// The `waiter` name that was sent with the change.
     pub by: String,
 }
 
 /// What a change waits for.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Waits {
-    /// In words; none when it waits for nothing, or has its answer.
+    /// A description; null if the change is not waiting or has been answered.
     pub waits_for: Option<String>,
 }
 
-/// Why members do not see a disk, by their names. Those that see it are left out.
+/// Returns why members cannot see a disk, by node name. Members that see it are omitted.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct SeeDisk {
-    /// Its world-wide name.
+    /// The disk's world-wide name.
     pub wwid: String,
-    /// How the node that is asked names it.
+    /// The disk's name on the node that receives the request.
     pub name: String,
-    /// Where the bytes of the disk begin that the log has, if it has a part only…
+    /// The start of the log's byte range, if the log uses only part of the disk.
     #[serde(default)]
     pub from: Option<u64>,
-    /// …and where they end.
+    /// The end of the log's byte range.
     #[serde(default)]
     pub end: Option<u64>,
 }
@@ -69,21 +70,21 @@ pub struct PlanNodeFails {
 pub struct PlanNetworkFails {
     /// The network.
     pub network: String,
-    /// Only for this node.
+    /// Limits the failure to this node.
     #[serde(default)]
     pub on: Option<String>,
 }
 
-/// What would happen if the quorum disk did not answer any more.
+/// What would happen if the quorum disk stopped responding.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct PlanDiskFails {}
 
-/// What has happened, as this node knows it.
+/// Streams the events in this node's journal.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct GetEvents {
-    /// Only what comes behind the event with this number.
+    /// Returns only the events after this event number.
     pub after: u64,
-    /// Go on as things happen.
+    /// Keeps the stream open for new events.
     pub follow: bool,
 }

@@ -1,11 +1,13 @@
-//! Everything that can be asked of a node's service, as one type each: `qctl` and the service both use them, and so may other programs.
+//! The requests that a node's service accepts, one type for each. `qctl` and the service share
+//! these types, and other programs may use them too.
 //!
 //! ```text
-//!   MoveGroup { group: "web", to: "b" }  ──►  POST /groups/web/move  { "to": "b" }  ──►  Changed { … }
+//!   MoveGroup { group: "web", to: "b" } ──► POST /groups/web/move { "to": "b" } ──► Changed { … }
 //! ```
 //!
-//! The fields that the path names go there; the others are the body, or the query of a request that only looks.
-//! [`AdminClient`](super::admin::AdminClient) sends them. Released names of fields stay: older and newer programs talk to each other.
+//! Fields named in the path are sent there. The others form the body, or the query of a read-only
+//! request. [`AdminClient`](super::admin::AdminClient) sends the requests. Released field names
+//! never change, because older and newer programs talk to each other.
 
 mod access;
 mod cluster;
@@ -81,39 +83,39 @@ use std::collections::BTreeMap;
 /// Names of settings, with their values. An empty value stands for the default.
 pub type Settings = BTreeMap<String, String>;
 
-/// How a request is sent, and what comes back.
+/// A request's HTTP method and kind of response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Method {
     /// GET: one document.
     Get,
-    /// GET: one document a line, for as long as it goes on.
+    /// GET: a stream with one document per line.
     Stream,
-    /// POST: it may change something, and only operators may ask for it.
+    /// POST: a request that may change something, and that only operators may send.
     Post,
 }
 
-/// One thing that can be asked for.
+/// A request to a node's service.
 pub trait Request: Serialize + DeserializeOwned {
-    /// How it is sent.
+    /// How the request is sent.
     const METHOD: Method;
-    /// Its path. What stands in braces is the field of that name.
+    /// The request's path. A name in braces is replaced by the field of that name.
     const PATH: &'static str;
-    /// What comes back.
+    /// The type of the response.
     type Answer: DeserializeOwned;
 }
 
-/// What every change of the cluster may say beside itself.
+/// The options that every change to the cluster accepts.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Terms {
-    /// Only if the database is at this position.
+    /// Applies the change only if the database is at this position.
     #[serde(rename = "if")]
     pub only_at: Option<String>,
-    /// Why, for the log.
+    /// The reason to record in the log.
     pub reason: String,
-    /// Answer as soon as it is in the log, and not when it has taken effect.
+    /// Responds as soon as the change is in the log, without waiting for it to take effect.
     pub at_once: bool,
-    /// The name by which its sender asks what it waits for ([`GetWaiting`]).
+    /// A name under which the sender can query what the change is waiting for ([`GetWaiting`]).
     pub waiter: String,
 }
 

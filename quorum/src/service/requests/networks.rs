@@ -1,15 +1,15 @@
-//! Networks: where nodes hear each other, and where clients find groups.
+//! Networks: where nodes reach each other, and where clients reach groups.
 
 use super::Settings;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Names one more network.
+/// Adds a named network.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct AddNetwork {
-    /// Its name.
+    /// The network's name.
     pub network: String,
-    /// Its addresses, such as `10.0.0.0/24`.
+    /// The network's prefix, such as `10.0.0.0/24`.
     pub prefix: String,
 }
 
@@ -18,12 +18,12 @@ pub struct AddNetwork {
 pub struct SetNetwork {
     /// The network.
     pub network: String,
-    /// Those that change: `for` is `clients`, `cluster`, `both` or `nothing`.
+    /// The settings to change. `for` is `clients`, `cluster`, `both` or `nothing`.
     #[serde(default)]
     pub settings: Settings,
 }
 
-/// Forgets a network that nobody needs.
+/// Removes an unused network.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct RemoveNetwork {
     /// The network.

@@ -4,34 +4,34 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
-/// Gives a node another name, or other addresses.
+/// Changes a node's name or addresses.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SetNode {
     /// The node.
     pub node: String,
-    /// Its new name.
+    /// The node's new name.
     pub name: Option<String>,
-    /// Where the others reach it from now on; empty: where they do now.
+    /// The node's new addresses; empty to keep the current ones.
     pub addresses: Vec<SocketAddr>,
 }
 
-/// Gives a node no groups until it is resumed, and moves those that it has.
+/// Moves a node's groups away, and assigns it no groups until it is resumed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct PauseNode {
     /// The node.
     pub node: String,
-    /// The groups that it has stay there.
+    /// Leaves the node's current groups in place.
     #[serde(default)]
     pub keep: bool,
 }
 
-/// Gives a node groups again.
+/// Allows a node to run groups again.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ResumeNode {
     /// The node.
     pub node: String,
-    /// The groups that went away from it come back.
+    /// Moves back the groups that were moved away from the node.
     #[serde(default)]
     pub failback: bool,
 }
@@ -43,17 +43,17 @@ pub struct LeaveNode {
     pub node: String,
 }
 
-/// Never hears a node again without a new invitation.
+/// Evicts a node. It cannot return without a new invitation.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct EvictNode {
     /// The node.
     pub node: String,
-    /// It is refused without this.
+    /// Confirms the eviction. The request is refused without it.
     #[serde(default)]
     pub yes: bool,
 }
 
-/// Forgets a node's losses.
+/// Clears the record of how often a node was lost.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ClearNode {
     /// The node.

@@ -1,4 +1,4 @@
-//! The OpenAPI description of the interface, generated from the types of the requests and their answers.
+//! The OpenAPI description of the interface, generated from the request and response types.
 
 use super::{GetDescription, LogIn, Method, Need, ROUTES, Request, Route, Terms, WhoAmI, field};
 use crate::service::admin::{Failed, LATEST, POSITION_HEADER, STALE_HEADER, WITHIN_HEADER};
@@ -7,10 +7,10 @@ use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
-/// What every path of this version of the interface begins with.
+/// The prefix of every path in this version of the interface.
 pub const PREFIX: &str = "/v1";
 
-/// The statuses of refusals: the name of the shared response, and its meaning.
+/// The error responses: HTTP status, name of the shared response, and meaning.
 const REFUSALS: [(&str, &str, &str); 9] = [
     ("400", "NotUnderstood", "The request is malformed."),
     (
@@ -93,7 +93,7 @@ pub fn description() -> Value {
 fn operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
     let request = (route.request)(generator).to_value();
     let answer = (route.answer)(generator);
-    // A request that only wraps another one has the fields of that one.
+    // A request that only wraps another has the fields of the wrapped request.
     let wrapped = request["$ref"]
         .as_str()
         .and_then(|path| path.rsplit('/').next());
@@ -174,7 +174,7 @@ const fn rights(need: Need) -> &'static str {
     }
 }
 
-/// The fields of a request that have no place yet.
+/// The fields of a request that have not been assigned to the path, query or body yet.
 struct Fields {
     properties: Map<String, Value>,
     required: Vec<Value>,

@@ -9,9 +9,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// In front of the path of a change, this asks for its [`ChangePlan`] and changes nothing.
+/// The path prefix that makes a change request return its [`ChangePlan`] and change nothing.
 ///
-/// It is a path and not a field, because an older service ignores fields that it does not know and would make the change.
+/// It is part of the path rather than a field, because an older service ignores unknown fields and
+/// would apply the change.
 pub const DRY_RUN: &str = "/dry-run";
 
 /// The whole configuration as a file, without state and secrets.
@@ -22,13 +23,13 @@ pub struct ExportConfig {}
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ConfigFile {
-    /// The position of the database that it was read from.
+    /// The database position at which the configuration was read.
     pub position: String,
     /// The text of the file.
     pub file: String,
 }
 
-/// What a file would change. It changes nothing itself.
+/// Returns what a configuration file would change, without changing anything.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct PlanConfig {
     /// The text of the file.
@@ -55,16 +56,16 @@ pub struct ConfigPlan {
     pub steps: Vec<ApplyStep>,
 }
 
-/// One step of a [`ConfigPlan`], sent as the plan has it. It is one transaction.
+/// One step of a [`ConfigPlan`], to be sent unmodified. Each step is one transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ApplyStep {
     /// What changes, object by object.
     pub objects: Vec<Revised>,
-    /// Nodes that have yet to join, and may be named already.
+    /// Nodes that have not joined yet, but may already be referenced.
     #[serde(default)]
     pub awaited: Vec<String>,
-    /// These groups have to be gone before the next step is sent.
+    /// The groups that must be gone before the next step is sent.
     #[serde(default)]
     pub removes: Vec<String>,
 }
@@ -73,11 +74,12 @@ pub struct ApplyStep {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Revised {
-    /// Its key, such as `groups/web`.
+    /// The object's key, such as `groups/web`.
     pub object: String,
-    /// A checksum of its configuration when the plan was made. The step is refused when that has changed.
+    /// A checksum of the object's configuration when the plan was made. The step is refused if it
+    /// has changed.
     pub seen: u32,
-    /// Whole keys with their new values; none removes what is there.
+    /// Full keys with their new values; null removes the key.
     pub changes: BTreeMap<String, Option<PlannedValue>>,
 }
 
@@ -86,13 +88,13 @@ pub struct Revised {
 #[serde(untagged)]
 #[non_exhaustive]
 pub enum PlannedValue {
-    /// A text.
+    /// A string.
     Text(String),
     /// A number.
     Number(i64),
-    /// Yes or no.
+    /// A boolean.
     Flag(bool),
-    /// Texts in an order.
+    /// An ordered list of strings.
     List(Vec<String>),
 }
 
@@ -113,9 +115,9 @@ pub struct Checked {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ChangePlan {
-    /// The position of the database that it was made from.
+    /// The database position that the plan is based on.
     pub position: String,
-    /// Something would change.
+    /// Whether anything would change.
     pub changed: bool,
     /// The settings that would change.
     pub changes: Vec<Difference>,
@@ -129,13 +131,13 @@ pub struct ChangePlan {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Difference {
-    /// How it would change.
+    /// How the key would change.
     pub op: Op,
     /// The key of a setting, or of a whole object that is removed.
     pub key: String,
-    /// Its value now. The value of a secret is not shown.
+    /// The current value. The value of a secret is not shown.
     pub from: Option<String>,
-    /// Its value afterwards.
+    /// The new value.
     pub to: Option<String>,
 }
 
@@ -143,11 +145,11 @@ pub struct Difference {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Op {
-    /// It is new.
+    /// The key is added.
     Add,
-    /// It gets another value.
+    /// The key gets a new value.
     Change,
-    /// It is removed, with everything below it.
+    /// The key is removed, with everything below it.
     Remove,
 }
 
@@ -155,19 +157,19 @@ pub enum Op {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Action {
-    /// What it would do.
+    /// The kind of action.
     pub action: Act,
     /// The group.
     pub group: String,
     /// The resource, if the rest of the group continues.
     pub resource: Option<String>,
-    /// Where it runs now.
+    /// The current node.
     pub from: Option<String>,
-    /// Where it would run.
+    /// The node after the change.
     pub to: Option<String>,
-    /// Why it would not run, if nobody asked for that.
+    /// Why the group or resource would not run, unless stopping it was requested.
     pub why: Option<String>,
-    /// The same as a sentence.
+    /// The action as a sentence.
     pub text: String,
 }
 
@@ -175,12 +177,12 @@ pub struct Action {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Act {
-    /// It starts.
+    /// Start.
     Start,
-    /// It stops.
+    /// Stop.
     Stop,
-    /// It stops, and starts on another node.
+    /// Stop, and start on another node.
     Move,
-    /// It stops, and starts on the same node.
+    /// Stop, and start again on the same node.
     Restart,
 }

@@ -7,28 +7,28 @@ use serde::{Deserialize, Serialize};
 /// A resource that does not exist yet.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct NewResource {
-    /// Its name, which is its own in its group.
+    /// The resource's name, unique within its group.
     pub name: String,
-    /// Its type, such as `command`.
+    /// The resource's type, such as `command`.
     pub kind: String,
-    /// Its settings, and the parameters of its type.
+    /// The resource's settings and type-specific parameters.
     #[serde(default)]
     pub settings: Settings,
 }
 
-/// Gives a group one more resource.
+/// Adds a resource to a group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct AddResource {
     /// The group.
     pub group: String,
     /// The name of the new resource.
     pub resource: String,
-    /// It alone.
+    /// The new resource, as the only element.
     pub resources: Vec<NewResource>,
 }
 
 impl AddResource {
-    /// Gives this group this resource.
+    /// Creates a request that adds `resource` to `group`.
     #[must_use]
     pub fn new(group: String, resource: NewResource) -> Self {
         Self {
@@ -46,7 +46,7 @@ pub struct SetResource {
     pub group: String,
     /// The resource.
     pub resource: String,
-    /// Those that change.
+    /// The settings and parameters to change.
     #[serde(default)]
     pub settings: Settings,
 }
@@ -66,7 +66,7 @@ pub struct RedefineGuest {
 }
 
 impl RedefineGuest {
-    /// Gives this resource of this group these parameters.
+    /// Creates a request that sets these parameters on the resource.
     #[must_use]
     pub const fn new(group: String, resource: String, settings: Settings) -> Self {
         Self {
@@ -77,7 +77,7 @@ impl RedefineGuest {
     }
 }
 
-/// Stops a resource, and takes it away from its group.
+/// Stops a resource, and removes it from its group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct RemoveResource {
     /// The group.
@@ -86,7 +86,7 @@ pub struct RemoveResource {
     pub resource: String,
 }
 
-/// Runs a resource when its group runs.
+/// Enables a resource, so that it runs whenever its group does.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct StartResource {
     /// The group.
@@ -95,7 +95,7 @@ pub struct StartResource {
     pub resource: String,
 }
 
-/// Stops a resource alone, until it is started again.
+/// Stops a single resource until it is started again.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct StopResource {
     /// The group.
@@ -104,7 +104,7 @@ pub struct StopResource {
     pub resource: String,
 }
 
-/// Forgets the failures of a resource, and tries it again.
+/// Clears a resource's failures, and retries it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ClearResource {
     /// The group.
@@ -113,26 +113,26 @@ pub struct ClearResource {
     pub resource: String,
 }
 
-/// Lets local files of its program travel with a resource.
+/// Makes local files of a resource's program follow the resource from node to node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct FollowFiles {
     /// The group.
     pub group: String,
     /// The resource.
     pub resource: String,
-    /// Files and folders, by their whole paths.
+    /// The absolute paths of files and directories.
     #[serde(default)]
     pub paths: Vec<String>,
 }
 
-/// Leaves such files where they are.
+/// Stops files from following a resource, and leaves them where they are.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct UnfollowFiles {
     /// The group.
     pub group: String,
     /// The resource.
     pub resource: String,
-    /// The same paths as before.
+    /// The paths, as they were given when following began.
     #[serde(default)]
     pub paths: Vec<String>,
 }

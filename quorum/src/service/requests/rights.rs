@@ -1,4 +1,5 @@
-//! The right that each request needs over HTTPS. A request that is not listed here needs `administer`.
+//! The right that each request needs over HTTPS. A request that is not listed here needs
+//! `administer`.
 
 use super::{May, Method, Request, Route};
 
@@ -17,7 +18,7 @@ pub enum Need {
 }
 
 impl Need {
-    /// The least right that can cover it.
+    /// Returns the lowest right that can satisfy this need.
     #[must_use]
     pub const fn may(self) -> May {
         match self {

@@ -1,4 +1,5 @@
-//! The requests as values: for the description of the interface, and for finding the request that a path names.
+//! The requests as values: for the description of the interface, and for finding the request that a
+//! path names.
 
 use super::Method;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -7,28 +8,29 @@ use std::marker::PhantomData;
 /// One request of the interface.
 #[derive(Clone, Copy, Debug)]
 pub struct Route {
-    /// How it is sent.
+    /// How the request is sent.
     pub method: Method,
-    /// Its path below the version, with fields in braces.
+    /// The path after the version prefix, with fields in braces.
     pub path: &'static str,
-    /// The name of its type.
+    /// The name of the request's type.
     pub name: &'static str,
     pub(super) request: fn(&mut SchemaGenerator) -> Schema,
     pub(super) answer: fn(&mut SchemaGenerator) -> Schema,
 }
 
-/// The field that stands at this place of a path.
+/// Returns the field name if this path segment is a placeholder.
 pub(in crate::service) fn field(part: &'static str) -> Option<&'static str> {
     part.strip_prefix('{')?.strip_suffix('}')
 }
 
-/// The names in a path of this form; none, if it has another one.
+/// Matches a path against a pattern. Returns the placeholders with their values, or `None` if the
+/// path does not match.
 #[cfg(feature = "cluster")]
 pub(in crate::service) fn names<'a>(
     form: &'static str,
     path: &'a str,
 ) -> Option<Vec<(&'static str, &'a str)>> {
-    // A request is compared with many forms, and nearly all of them begin differently.
+    // Fast path: a request is compared with many patterns, nearly all of which begin differently.
     let mut start = form
         .bytes()
         .skip(1)

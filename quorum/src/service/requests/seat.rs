@@ -1,22 +1,22 @@
-//! This machine's seat. Only a program on the machine itself has a use for it.
+//! Requests about this machine's seat. They are useful only to programs on the machine itself.
 
 use crate::service::node::Seat;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Another seat for this machine: its service begins a new life with it.
+/// Replaces this machine's seat, and restarts its service with the new one.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Reseat {
     /// The seat.
     pub seat: Seat,
-    /// What the machine knew belongs to its former place, and is set aside.
+    /// Sets aside the machine's state, which belongs to its former seat.
     pub anew: bool,
-    /// Its addresses are new, and the others have to hear of them.
+    /// Whether the addresses are new and must be announced to the other nodes.
     #[serde(default)]
     pub moved: bool,
 }
 
-/// The seat is this machine's when its service has begun its new life.
+/// Confirms the new seat, which takes effect once the service has restarted.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Taken {
     /// Always true.

@@ -1,4 +1,5 @@
-//! Finding out what went wrong, trying alerts, and ending a cluster. All of it is for operators only.
+//! Requests for diagnosing failures, testing alerts and destroying a cluster. Only operators may
+//! send them.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -8,7 +9,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct GetOutput {
-    /// Only those of this group.
+    /// Limits the output to this group.
     pub group: Option<String>,
 }
 
@@ -20,21 +21,21 @@ pub struct FailedOutput {
     pub group: String,
     /// The resource.
     pub resource: String,
-    /// The node on which it failed.
+    /// The node on which the command failed.
     pub node: String,
-    /// When it ended: RFC 3339 in UTC.
+    /// When the command exited: RFC 3339 in UTC.
     pub time: String,
-    /// Its last lines, standard output and standard error together.
+    /// The last lines of standard output and standard error combined.
     pub lines: Vec<String>,
-    /// Where that node has the whole output: a command or a file.
+    /// Where to find the complete output on that node: a command or a file.
     pub rest: String,
 }
 
-/// Everything that support needs, from every node that answers, without secrets.
+/// Returns everything that support needs, from every node that responds, without secrets.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct GetReport {}
 
-/// A cluster's state for support. It is meant for people: the fields of `nodes` may change.
+/// A cluster's state for support. It is meant for human readers: the fields of `nodes` may change.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct SupportReport {
@@ -42,13 +43,13 @@ pub struct SupportReport {
     pub cluster: String,
     /// The node that was asked.
     pub seen_by: String,
-    /// When it was made: RFC 3339 in UTC.
+    /// When the report was created: RFC 3339 in UTC.
     pub time: String,
     /// The database, with secrets left out.
     pub config: BTreeMap<String, String>,
-    /// Versions, status, log state, timings and events of each node that answered.
+    /// Versions, status, log state, timings and events of each node that responded.
     pub nodes: BTreeMap<String, serde_json::Value>,
-    /// The nodes that did not answer.
+    /// The nodes that did not respond.
     pub silent: Vec<String>,
 }
 
@@ -56,9 +57,9 @@ pub struct SupportReport {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct TestAlerts {
-    /// Only through this one.
+    /// Tests only this alert.
     pub alert: Option<String>,
-    /// From every node that is online, not only from the one that is asked.
+    /// Tests from every online node, not only from the one that receives the request.
     pub all_nodes: bool,
 }
 
@@ -70,15 +71,17 @@ pub struct AlertTest {
     pub alert: String,
     /// The node.
     pub node: String,
-    /// Why it was not sent; none if it was.
+    /// Why the alert could not be sent; null on success.
     pub error: Option<String>,
 }
 
-/// Ends a stopped cluster: the owner releases the quorum disk, and every node forgets the cluster.
+/// Destroys a stopped cluster: the owner releases the quorum disk, and every node forgets the
+/// cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct DestroyCluster {
-    /// Do it. Without this the answer is only the plan, and the cluster need not be stopped.
+    /// Confirms the destruction. Without it, the response is only the plan, and the cluster need
+    /// not be stopped.
     pub yes: bool,
 }
 
@@ -88,12 +91,12 @@ pub struct DestroyCluster {
 pub struct Destruction {
     /// The cluster's name.
     pub cluster: String,
-    /// It was done; false for a plan.
+    /// Whether the cluster was destroyed; false for a plan.
     pub done: bool,
     /// The nodes that forget the cluster.
     pub nodes: Vec<String>,
     /// The groups that are stopped and forgotten.
     pub groups: Vec<String>,
-    /// The quorum disk, as the node that was asked names it.
+    /// The quorum disk's name on the responding node.
     pub disk: String,
 }

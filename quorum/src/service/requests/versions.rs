@@ -18,7 +18,7 @@ pub struct UpgradeCluster {
 }
 
 impl UpgradeCluster {
-    /// The request with the caller's consent.
+    /// Creates the request with `yes` set.
     #[must_use]
     pub const fn confirmed() -> Self {
         Self { yes: true }

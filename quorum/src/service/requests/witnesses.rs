@@ -28,16 +28,16 @@ pub struct HostedDisks {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct HostedDisk {
-    /// The name of its machine.
+    /// The name of the machine that hosts the disk.
     pub host: String,
-    /// Whether that is a witness or a node.
+    /// Whether the host is a witness rather than a node.
     pub is_witness: bool,
     /// The disk's name.
     pub name: String,
-    /// Its world-wide name.
+    /// The disk's world-wide name.
     pub wwid: String,
     /// `votes`, `spare` or `unused`.
     pub role: String,
-    /// Whether it answers the node that was asked; none if that node does not probe it.
+    /// Whether the disk responds to the node that was asked; null if that node does not probe it.
     pub responds: Option<bool>,
 }

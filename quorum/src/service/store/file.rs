@@ -1,43 +1,43 @@
-//! The bytes of a copy's file.
+//! The file format of a replica.
 //!
 //! ```text
 //!   "qctldb 1\n"
 //!   length (4), checksum (4), snapshot
-//!   length (4), checksum (4), transaction        as often as there are any
+//!   length (4), checksum (4), transaction        zero or more times
 //! ```
 //!
-//! Numbers are big-endian; the checksum is CRC-32. A record at the end that is not whole was being written at a crash,
-//! and ends the file. The snapshot has to be whole.
+//! Numbers are big-endian; the checksum is CRC-32. An incomplete record at the end was being
+//! written during a crash, and ends the file. The snapshot must be complete.
 
 use quorum_core::database::{Database, Transaction};
 use quorum_core::ids::ClusterId;
 use quorum_core::update::{Copy, Record};
 
-/// The format and its version.
+/// The magic bytes, which identify the format and its version.
 const MARK: &[u8; 9] = b"qctldb 1\n";
 
-/// The part of it without the version.
+/// The magic bytes without the version.
 const FAMILY: &[u8] = b"qctldb ";
 
-/// Why a file is no copy that this node can use.
+/// Why a file is not a usable replica for this node.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Unusable {
-    /// It is something else.
+    /// The file is not a replica.
     #[error("it is no copy of a cluster's database")]
     Foreign,
-    /// A later version of this program has written it.
+    /// A later version of this program wrote the file.
     #[error("a later version of this program has written it")]
     Newer,
     /// The snapshot is damaged.
     #[error("it is damaged: {0}")]
     Damaged(String),
-    /// It belongs to another cluster.
+    /// The replica belongs to another cluster.
     #[error("it belongs to cluster {0}")]
     OtherCluster(ClusterId),
 }
 
-/// Reads the bytes of a file.
+/// Parses the contents of a replica's file.
 ///
 /// # Errors
 /// [`Unusable`].
@@ -60,7 +60,7 @@ pub fn read(bytes: &[u8], cluster: Option<ClusterId>) -> Result<Copy, Unusable> 
         let Ok(record) = Record::from_bytes(record) else {
             break;
         };
-        // A snapshot may have come to have some of those behind it.
+        // The snapshot may already include some of the records that follow it.
         let is_new = record.position().place > copy.position().place;
         if is_new && copy.follow(record).is_err() {
             break;
@@ -72,14 +72,14 @@ pub fn read(bytes: &[u8], cluster: Option<ClusterId>) -> Result<Copy, Unusable> 
     }
 }
 
-/// A new file with this database.
+/// Encodes a new file that contains this database.
 pub(super) fn snapshot(database: &Database) -> Vec<u8> {
     let mut bytes = MARK.to_vec();
     push_frame(&mut bytes, &database.to_bytes());
     bytes
 }
 
-/// What is appended for these.
+/// Encodes these records for appending.
 pub(super) fn records(records: &[Record]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for record in records {
@@ -96,11 +96,11 @@ fn push_frame(file: &mut Vec<u8>, bytes: &[u8]) {
     file.extend(bytes);
 }
 
-/// The whole frames at the beginning of these bytes.
+/// Iterates over the intact frames at the start of a byte slice.
 pub(super) struct Frames<'a>(&'a [u8]);
 
 impl Frames<'_> {
-    /// The longest file: a snapshot, as many bytes of transactions, and the last one.
+    /// Maximum file size: a snapshot, as many bytes of transactions, and one last transaction.
     pub(super) const BYTES_MAX: u64 =
         2 * (Database::SNAPSHOT_BYTES_MAX + Transaction::BYTES_MAX) as u64;
 }

@@ -1,24 +1,24 @@
-//! A node's own copy of the database, for the time when nobody else is there.
+//! A node's on-disk replica of the database, for use when no other node is available.
 //!
 //! ```text
-//!   database        mark, snapshot, then the transactions since, each with its length and checksum
-//!   database.last   the file before it
+//!   database        magic, snapshot, then later transactions, each with length and checksum
+//!   database.last   the previous file
 //! ```
 //!
-//! Nothing waits for the disk here: a grant names the life of a service, so a copy that is older than it could be does no
-//! harm. A crash of the host costs the transactions that the kernel had not written.
+//! Nothing waits for these writes: a grant names an incarnation of the service, so a stale replica
+//! does no harm. A crash of the host loses the transactions that the kernel had not written.
 //!
 //! Invariants:
-//! * a file is replaced by a whole one, by rename, and the one before it is kept;
-//! * a file that cannot be used is renamed and told, and never deleted;
-//! * a full file system costs room for news, and nothing that is there.
+//! * a file is replaced by renaming a complete one, and the previous file is kept;
+//! * an unusable file is renamed and reported, but never deleted;
+//! * a full file system prevents storing new data, but loses no stored data.
 
 mod file;
 mod writer;
 
 pub use file::{Unusable, read};
 pub use writer::StoreWriter;
-// The name under which it was released.
+// The name under which the type was released.
 #[doc(hidden)]
 pub use writer::StoreWriter as Keeper;
 
@@ -34,42 +34,45 @@ use std::path::{Path, PathBuf};
 /// The name of the file.
 const FILE: &str = "database";
 
-/// Others have no business in it: parameters of resources may stand there.
+/// The file is private, because it may contain the parameters of resources.
 const MODE: u32 = 0o600;
 
-/// When the transactions take more than this and more than the snapshot, a new snapshot is written. To read so many takes a
-/// fraction of a second, and a busy cluster writes a snapshot each second at most.
+/// A new snapshot is written when the transactions exceed both this size and that of the snapshot.
+/// Reading this much takes a fraction of a second, and a busy cluster writes at most one snapshot
+/// per second.
 const RECORDS_BYTES: usize = 4 * 1024 * 1024;
 
-/// Something out of the ordinary about the copy.
+/// An unusual condition of the stored replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum StoreNotice {
     /// A file could not be used, and was renamed.
     SetAside {
-        /// Its name now.
+        /// The file's new path.
         path: PathBuf,
-        /// What is wrong with it.
+        /// Why the file is unusable.
         why: String,
     },
-    /// The last good copy takes the place of a damaged one: the last changes have to come from another node.
+    /// The last good replica replaces a damaged one, so the latest changes must come from another
+    /// node.
     OlderCopy,
-    /// The copy on this node's disk is not up to date. It is tried again.
+    /// The replica on this node's disk is out of date because a write failed. The write will be
+    /// retried.
     NotKept {
-        /// Which file.
+        /// The file that could not be written.
         path: PathBuf,
-        /// Why.
+        /// The error.
         why: String,
     },
-    /// It is up to date again.
+    /// The replica on disk is up to date again.
     KeptAgain,
 }
 
-/// The files of a node's copy.
+/// The files of a node's replica.
 #[derive(Debug)]
 pub struct Store {
     path: PathBuf,
-    /// The file that transactions are appended to; none when it has to be written anew first.
+    /// The file that transactions are appended to, or `None` if it must be rewritten first.
     open: Option<Open>,
 }
 
@@ -82,10 +85,11 @@ struct Open {
 }
 
 impl Store {
-    /// Reads the copy in this folder. A copy of another cluster than `cluster`, where that is known, is set aside.
+    /// Reads the replica in this directory. If `cluster` is given, a replica of any other cluster
+    /// is set aside.
     ///
     /// # Errors
-    /// When the folder cannot be used at all. Damaged files are notices.
+    /// When the directory cannot be used at all. Damaged files are reported as notices.
     pub fn open(
         folder: &Path,
         cluster: Option<ClusterId>,
@@ -95,7 +99,8 @@ impl Store {
         let mut notices = Vec::new();
         let mut copy = use_file(&path, cluster, &mut notices)?;
         if copy.is_none() {
-            // A crash between two renames leaves only the file before, too.
+            // This also covers a crash between the two renames, which leaves only the previous
+            // file.
             copy = use_file(&last(&path), cluster, &mut notices)?;
             if copy.is_some() && !notices.is_empty() {
                 notices.push(StoreNotice::OlderCopy);
@@ -105,10 +110,10 @@ impl Store {
         Ok((store, copy.unwrap_or_default(), notices))
     }
 
-    /// Keeps what has come, in its order; `database` is the copy that has it already.
+    /// Stores new records in order. `database` must already include them.
     ///
     /// # Errors
-    /// Why it is not kept. What was kept before is, and the next call tries again.
+    /// When the write fails. Previously stored data is intact, and the next call retries.
     pub fn keep(&mut self, records: &[Record], database: &Database) -> io::Result<()> {
         let records = file::records(records);
         let fits = self.open.as_ref().is_some_and(|open| {
@@ -122,7 +127,7 @@ impl Store {
         };
         let written = open.file.write_all(&records);
         if written.is_err() {
-            // A record that is there in part would hide those behind it.
+            // A partial record would hide all records after it.
             let whole = open.file.set_len(open.bytes);
             self.open = None;
             whole?;
@@ -133,17 +138,17 @@ impl Store {
         Ok(())
     }
 
-    /// Keeps the whole database in place of what is there.
+    /// Replaces the stored replica with this database.
     ///
     /// # Errors
-    /// Why it is not kept. What was kept before is, and the next call tries again.
+    /// When the write fails. Previously stored data is intact, and the next call retries.
     pub fn replace(&mut self, database: &Database) -> io::Result<()> {
         self.open = None;
         let bytes = file::snapshot(database);
         let new = files::beside(&self.path, "new");
         let written = write_new(&new, &bytes);
         if written.is_err() {
-            // What is half written takes the room that was missing.
+            // A partial file would waste space, which is already short.
             drop(std::fs::remove_file(&new));
         }
         let file = written?;
@@ -161,10 +166,11 @@ impl Store {
         Ok(())
     }
 
-    /// Renames the copy: it has what the cluster has not. The next one begins anew.
+    /// Renames the replica because it has changes that the cluster does not have. The next write
+    /// starts a new file.
     ///
     /// # Errors
-    /// When it cannot be renamed.
+    /// When the file cannot be renamed.
     pub fn set_aside(&mut self, why: &str) -> io::Result<Option<StoreNotice>> {
         self.open = None;
         if !self.path.try_exists()? {
@@ -189,12 +195,14 @@ fn write_new(path: &Path, bytes: &[u8]) -> io::Result<File> {
         .mode(MODE)
         .open(path)?;
     file.write_all(bytes)?;
-    // Of a rename without this a power cut can leave an empty file, and no copy at all.
+    // Without this sync, a power loss after the rename could leave an empty file, and so no
+    // replica.
     file.sync_all()?;
     Ok(file)
 }
 
-/// The copy in this folder, for whoever only looks; none when there is none that can be used.
+/// Reads the replica in this directory without modifying anything. Returns `None` if there is no
+/// usable one.
 ///
 /// # Errors
 /// When the file cannot be read.
@@ -203,7 +211,7 @@ pub(super) fn look(folder: &Path, cluster: Option<ClusterId>) -> io::Result<Opti
     Ok(bytes.and_then(|bytes| read(&bytes, cluster).ok()))
 }
 
-/// What is in a file; one that cannot be used is set aside. None when there is nothing.
+/// Loads a file, and sets it aside if it is unusable. Returns `None` if it is missing or unusable.
 fn use_file(
     path: &Path,
     cluster: Option<ClusterId>,

@@ -1,4 +1,4 @@
-//! The thread that keeps the copy, so that nothing else waits for this node's disk.
+//! The thread that stores the replica, so that nothing else waits for this node's disk.
 
 use super::{Store, StoreNotice};
 use quorum_core::database::Database;
@@ -10,13 +10,14 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-/// When so many records wait, the disk hangs, and the whole database is kept later.
+/// Queue length at which the disk is assumed to hang. The whole database is then stored later
+/// instead.
 const QUEUE_MAX: usize = 8192;
 
-/// Records that come within this time are written as one.
+/// Records that arrive within this time are written as one batch.
 const GATHERING: Duration = Duration::from_millis(10);
 
-/// What could not be kept is tried again so often.
+/// Interval between retries of a failed write.
 const TRY_AGAIN: Duration = Duration::from_secs(5);
 
 enum Task {
@@ -25,22 +26,23 @@ enum Task {
     SetAside(String),
 }
 
-/// Keeps a node's copy. It ends with [`StoreWriter::finish`]; dropped, it may leave an older copy behind a slow disk.
+/// Stores a node's replica in the background. Stop it with [`StoreWriter::finish`]; with a slow
+/// disk, merely dropping it may leave an older replica.
 #[derive(Debug)]
 pub struct StoreWriter {
     orders: Option<Sender<Task>>,
-    /// How many orders wait.
+    /// The number of queued tasks.
     waiting: Arc<AtomicUsize>,
-    /// The queue was full: what is kept next is the whole database.
+    /// Whether the queue has overflowed, so that the whole database must be stored next.
     is_behind: bool,
     thread: Option<JoinHandle<()>>,
 }
 
 impl StoreWriter {
-    /// Starts with what [`Store::open`] has found. Notices come on the thread of the writer.
+    /// Starts the thread with the results of [`Store::open`]. `on_notice` is called on that thread.
     ///
     /// # Errors
-    /// When the OS has no thread to give.
+    /// When the thread cannot be spawned.
     pub fn start(
         store: Store,
         database: Database,
@@ -66,7 +68,7 @@ impl StoreWriter {
         })
     }
 
-    /// Keeps a record that the node's copy has taken; `database` is that copy. It waits for nothing.
+    /// Queues a record that has been applied to `database`, the node's replica. Does not block.
     pub fn follow(&mut self, record: &Record, database: &Database) {
         if !self.is_behind {
             self.order(Task::Follow(record.clone()));
@@ -75,24 +77,24 @@ impl StoreWriter {
         }
     }
 
-    /// Keeps a database that came as a whole. It waits for nothing.
+    /// Queues a complete database that replaces the stored one. Does not block.
     pub fn replace(&mut self, database: &Database) {
         self.is_behind = false;
         self.order(Task::Replace(Box::new(database.clone())));
     }
 
-    /// Renames what is kept: it has what the cluster has not.
+    /// Renames the stored replica because it has changes that the cluster does not have.
     pub fn set_aside(&mut self, why: &str) {
         self.order(Task::SetAside(why.to_owned()));
     }
 
-    /// Ends when this database is kept, or cannot be. It waits for the disk.
+    /// Stops the thread, blocking until this database is stored or the write has failed.
     pub fn finish(self, database: &Database) {
         if self.is_behind
             && let Some(orders) = &self.orders
         {
             self.waiting.fetch_add(1, Ordering::Relaxed);
-            // A thread that has ended has said why.
+            // If the thread has exited, it has already reported why.
             drop(orders.send(Task::Replace(Box::new(database.clone()))));
         }
     }
@@ -100,7 +102,7 @@ impl StoreWriter {
     fn order(&mut self, order: Task) {
         let Some(orders) = &self.orders else { return };
         if self.waiting.fetch_add(1, Ordering::Relaxed) < QUEUE_MAX {
-            // A thread that has ended has said why.
+            // If the thread has exited, it has already reported why.
             drop(orders.send(order));
         } else {
             self.waiting.fetch_sub(1, Ordering::Relaxed);
@@ -113,7 +115,7 @@ impl Drop for StoreWriter {
     fn drop(&mut self) {
         self.orders = None;
         if let Some(thread) = self.thread.take() {
-            // Its panic was printed, and has nobody else to tell.
+            // A panic has already been printed, and there is nowhere else to report it.
             drop(thread.join());
         }
     }
@@ -123,7 +125,7 @@ struct Worker {
     waiting: Arc<AtomicUsize>,
     store: Store,
     database: Database,
-    /// Something is not kept yet, and that was told. The next try is then.
+    /// When to retry, after a write has failed and been reported.
     late_until: Option<Instant>,
     on_notice: Box<dyn Fn(StoreNotice) + Send>,
 }
@@ -170,19 +172,19 @@ impl Worker {
         }
     }
 
-    /// So many orders wait no more.
+    /// Records that this many tasks have left the queue.
     fn took(&self, orders: usize) {
         self.waiting.fetch_sub(orders, Ordering::Relaxed);
     }
 
     fn follow(&mut self, mut records: Vec<Record>) {
-        // One that does not fit was in the queue before a database that came as a whole.
+        // A record that does not apply was queued before a complete database replaced the replica.
         records.retain(|record| self.database.follow(record.transaction()).is_ok());
         if records.is_empty() {
             return;
         }
         match self.late_until {
-            // A full disk is tried now and then, and not with each change.
+            // Retry a full disk periodically, not with each change.
             Some(then) if Instant::now() < then => {}
             Some(_) => self.replace(),
             None => {

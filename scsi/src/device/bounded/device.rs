@@ -1,4 +1,4 @@
-//! A device behind the caller's bound.
+//! A device wrapper that enforces the caller's timeout.
 
 use super::worker::{Called, StartError, Worker};
 use crate::device::{Companion, Completion, Data, Device, DeviceError, ResetError};
@@ -7,22 +7,22 @@ use crate::wire::cdb::Cdb;
 use std::convert::Infallible;
 use std::time::Duration;
 
-/// What comes back from the thread.
+/// A reply from the device's thread.
 #[derive(Debug)]
 enum Reply {
-    /// A command, and the bytes that the device sent.
+    /// The result of a command, and the bytes that the device sent.
     Executed(Result<Completion, DeviceError>, Vec<u8>),
-    /// A reset, or CLEAR TASK SET.
+    /// The result of a reset or of CLEAR TASK SET.
     Reset(Result<(), ResetError>),
 }
 
-/// A device on a thread of its own.
+/// A device that runs on its own thread.
 pub struct BoundedDevice {
     worker: Worker<Box<dyn Device>, Reply>,
 }
 
 impl BoundedDevice {
-    /// Gives the device a thread of its own.
+    /// Moves the device to its own thread.
     ///
     /// # Errors
     /// [`StartError::NoThread`].
@@ -30,9 +30,10 @@ impl BoundedDevice {
         Worker::start(name, device).map(|worker| Self { worker })
     }
 
-    /// The reply, or why there is none.
+    /// Converts the outcome of a call into its reply or an error.
     fn called(&mut self, called: Called<Reply>) -> Result<Reply, DeviceError> {
-        // A late reply's data have no taker; what it says of the state is found by reading the state.
+        // Discard any late reply: no caller wants its data, and its effect is found by reading the
+        // state.
         drop(self.worker.take_late());
         match called {
             Called::Back(reply) => Ok(reply),
@@ -59,7 +60,7 @@ impl BoundedDevice {
     }
 }
 
-/// The data phase as the thread owns it.
+/// An owned version of the data phase, for the thread.
 enum OwnedData {
     None,
     In(usize),

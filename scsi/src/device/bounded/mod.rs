@@ -1,22 +1,24 @@
-//! The caller's bound on every command, kept by a thread that can be given up.
+//! Enforces the caller's timeout on every command, by running it on a thread that can be abandoned.
 //!
 //! ```text
 //!   caller ── job ──> thread that owns the device (blocks in the ioctl)
-//!     │ waits at most the bound           │
-//!     ├── in time: the reply <────────────┤
-//!     └── TimedOut, and the reply is owed │ … comes back some day, or never
+//!     │ waits until the timeout              │
+//!     ├── in time: the reply <───────────────┤
+//!     └── TimedOut; the reply is outstanding │ … arrives later, or never
 //! ```
 //!
 //! Invariants:
-//! * a call returns within its bound, whatever the device does;
-//! * nothing queues behind a stuck command: while a reply is owed, a verb goes on a further handle of the same
-//!   nexus, with a thread of its own, where there is one that is free; else it is `NotSent(Busy)`;
-//! * a verb overtakes a stuck one only where the order of the two is nothing to the disk (see
-//!   [`BoundedReservations`]); every call is answered by the reply to its own command;
-//! * attentions that an owed reply brings back late are reported with the next exchange, not lost;
-//! * dropping never waits: a stuck thread is left to the kernel, with its companions, until it comes back.
+//! * a call returns within its timeout, whatever the device does;
+//! * nothing queues behind a stuck command. While a reply is outstanding, a verb uses another free
+//!   handle of the same nexus, with its own thread, or else fails with `NotSent(Busy)`;
+//! * a verb overtakes a stuck one only if their order does not matter to the disk (see
+//!   [`BoundedReservations`]), and every call gets the reply to its own command;
+//! * attentions in a late reply are reported with the next exchange, not lost;
+//! * dropping never blocks: a stuck thread stays in the kernel, with its companions, until its
+//!   command returns.
 //!
-//! Never does: retry, reorder, or cancel. A command that outlived its bound may still take effect.
+//! This module never retries, reorders or cancels. A command that has timed out may still take
+//! effect.
 
 mod device;
 mod reservations;

@@ -1,4 +1,5 @@
-//! The verbs behind the caller's bound: a read of several commands keeps it as a whole.
+//! Enforces the caller's timeout on reservation verbs. For a read that takes several commands, the
+//! timeout covers them all.
 
 use super::worker::{Called, StartError, Worker};
 use crate::reservation::{Answer, Attention, Capabilities, Exchange, Uncertainty, Unsent, Verb};
@@ -7,41 +8,45 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// How many commands of one nexus may be under way: one in time, and three that have not come back. The
-/// kernel ends a lost command after two seconds at the earliest, which is more than three rounds.
+/// Maximum number of commands in flight on one nexus: a current one, and three that have timed out.
+/// The kernel aborts a lost command after two seconds at the earliest, which is more than three
+/// rounds.
 pub const HANDLES_MAX: usize = 4;
 
-/// The verbs on threads of their own.
+/// Performs reservation verbs on dedicated threads.
 ///
-/// While a verb has not come back, another goes on the next handle:
+/// While one verb is stuck, another may proceed on the next handle:
 ///
-/// | stuck | may go on |
+/// | stuck | may proceed |
 /// |---|---|
 /// | reads | everything |
-/// | PREEMPT | reads, PREEMPT: it names its victim and our key |
-/// | REGISTER of the key that is there (for APTPL) | everything: late, it changes nothing else or conflicts |
-/// | RESERVE of SPC-2 | reads, RESERVE: it says the same again |
+/// | PREEMPT | reads; PREEMPT, which names its victim and our key |
+/// | REGISTER of the existing key (for APTPL) | everything |
+/// | RESERVE of SPC-2 | reads; RESERVE, which is idempotent |
 /// | any other change | reads |
+///
+/// A late REGISTER of the existing key is harmless: it either changes nothing else or conflicts.
 pub struct BoundedReservations {
     name: String,
-    /// The first one is there from the start.
+    /// The handles that have a thread. The first one is started immediately.
     handles: Vec<Handle>,
-    /// Handles without a thread so far, the next one last.
+    /// The handles without a thread yet, in reverse order of use.
     spare: Vec<Box<dyn Reservations>>,
-    /// What was known after the last verb: the thread that knows more may be stuck.
+    /// The capabilities as of the last verb. They are cached because the handle's thread may be
+    /// stuck.
     capabilities: Arc<Mutex<Capabilities>>,
-    /// What a thread that is yet to be started will have with it.
+    /// The companions for threads that are started later.
     companions: Vec<Companion>,
 }
 
 /// A handle with its thread.
 struct Handle {
     worker: Worker<Box<dyn Reservations>, Exchange>,
-    /// What was last sent on it.
+    /// The class of the last verb that was sent on this handle.
     sent: Sequencing,
 }
 
-/// What a verb's place among others means to the disk.
+/// Classifies a verb by how its order relative to other verbs matters to the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Sequencing {
     Read,
@@ -49,7 +54,7 @@ enum Sequencing {
     Spc2Reserve,
     /// REGISTER of a key over the same key.
     SayAgain,
-    /// It must not change places with another change.
+    /// A change that must not be reordered with any other change.
     Strict,
 }
 
@@ -81,7 +86,7 @@ impl Sequencing {
 }
 
 impl BoundedReservations {
-    /// Gives the verbs a thread of their own.
+    /// Moves the handle to its own thread.
     ///
     /// # Errors
     /// [`StartError::NoThread`].
@@ -92,13 +97,14 @@ impl BoundedReservations {
         Self::over_handles(name, vec![reservations])
     }
 
-    /// The same with further handles on the one nexus, each of which gets a thread when it is needed.
+    /// Like `start`, with several handles on the same nexus. Each gets a thread when it is first
+    /// needed.
     ///
     /// # Errors
     /// [`StartError::NoThread`].
     ///
     /// # Panics
-    /// Without a handle, or with more than [`HANDLES_MAX`].
+    /// If there are no handles, or more than [`HANDLES_MAX`].
     pub fn over_handles(
         name: &str,
         handles: Vec<Box<dyn Reservations>>,
@@ -132,7 +138,7 @@ impl BoundedReservations {
         Ok(())
     }
 
-    /// A handle that a verb can go on now.
+    /// Returns a handle on which a verb of this class may be sent now.
     fn free(&mut self, order: Sequencing) -> Option<&mut Handle> {
         let mut free = None;
         for (at, handle) in self.handles.iter_mut().enumerate() {
@@ -143,7 +149,7 @@ impl BoundedReservations {
             }
         }
         if free.is_none() && !self.spare.is_empty() {
-            // Without a thread to be had it is as if there were no spare.
+            // If no thread can be spawned, act as if there were no spare handle.
             self.start_next().ok()?;
             free = Some(self.handles.len() - 1);
         }
@@ -165,7 +171,7 @@ impl BoundedReservations {
         })
     }
 
-    /// What late answers still have to tell.
+    /// Collects the attentions of late replies.
     fn late_attentions(&mut self) -> Vec<Attention> {
         let late = self
             .handles
@@ -175,13 +181,14 @@ impl BoundedReservations {
     }
 }
 
-/// Each handle learns by itself, and knows less at first: what is known stays.
+/// Merges a handle's capabilities into the cache. Each handle discovers them separately and
+/// initially knows less, so known values are kept.
 fn note(capabilities: &Mutex<Capabilities>, reservations: &dyn Reservations) {
     let mut known = capabilities.lock().unwrap_or_else(PoisonError::into_inner);
     *known = reservations.capabilities().or(&known);
 }
 
-/// What a reply that nobody waited for still has to tell.
+/// Returns the attentions in a reply that arrived after its timeout.
 fn attentions_of(late: Exchange) -> Vec<Attention> {
     let mut attentions = late.attentions;
     if let Answer::Attention(attention) = late.answer {

@@ -1,4 +1,5 @@
-//! A device that hangs, and a caller that does not. The gate decides when it comes back, not a clock.
+//! Tests that a hung device does not hang its caller. A gate, not a clock, decides when a command
+//! returns.
 
 use super::*;
 use crate::device::scripted::Scripted;
@@ -16,13 +17,13 @@ use std::time::Duration;
 const SHORT: Duration = Duration::from_millis(20);
 const LONG: Duration = Duration::from_secs(60);
 
-/// Performs nothing before it is let through its gate; says when it is done.
+/// A device whose commands block until the gate lets them through.
 struct Gated<T> {
     inner: T,
     gate: Receiver<()>,
 }
 
-/// The test's side of the gate: dropping it opens the gate for ever.
+/// Wraps a device, and returns the gate's sender. Dropping the sender opens the gate permanently.
 fn gated<T>(inner: T) -> (Gated<T>, Sender<()>) {
     let (open, gate) = channel();
     (Gated { inner, gate }, open)
@@ -82,7 +83,8 @@ fn at_the_bound_the_caller_goes_on_and_the_path_is_busy_until_the_command_comes_
         Err(DeviceError::NotSent(Unsent::Busy).into())
     );
     drop(gate);
-    // It comes back when its thread has run; until then every call says so at once.
+    // The command returns once its thread has run. Until then, every call fails immediately as
+    // busy.
     let answer = loop {
         match read(&mut device, LONG) {
             Err(DeviceError::NotSent(Unsent::Busy)) => std::thread::yield_now(),
@@ -98,7 +100,7 @@ fn dropping_does_not_wait_for_a_stuck_command() {
     let mut device = start(hanging);
     assert_eq!(read(&mut device, SHORT), Err(DeviceError::TimedOut));
     drop(device);
-    // Were the thread joined, the gate could never be opened here.
+    // If the drop joined the thread, this line would never be reached.
     drop(gate);
 }
 
@@ -150,7 +152,7 @@ fn a_thread_that_dies_is_an_unknown_outcome() {
     ));
 }
 
-/// Meets an attention with each verb, and learns something.
+/// A gated handle that reports an attention with each verb, and discovers a capability.
 struct Attentive {
     gate: Receiver<()>,
     performed: u8,
@@ -208,7 +210,7 @@ fn attentions_of_a_late_answer_come_with_the_next_exchange() {
     assert_eq!(disk.capabilities().spc2, Support::Yes);
 }
 
-/// A way whose every handle comes back when the test opens its gate.
+/// Creates a path with `N` handles, each of which blocks until the test opens its gate.
 fn handles<const N: usize>() -> (BoundedReservations, [Sender<()>; N]) {
     let mut verbs: Vec<Box<dyn Reservations>> = Vec::new();
     let gates = std::array::from_fn(|_| {
@@ -239,7 +241,7 @@ fn while_a_reply_is_owed_the_next_command_goes_on_a_further_handle() {
     drop(free);
     let exchange = way.perform(&Verb::ReadState, LONG);
     assert_eq!(exchange.answer, Answer::Done(Reply::Good));
-    // The stuck one's own answer is nobody's but its own.
+    // The exchange contains nothing from the stuck command's reply.
     assert_eq!(exchange.attentions, [Attention::new(0x29, 1)]);
     drop(stuck);
 }
@@ -282,7 +284,7 @@ fn no_change_overtakes_a_stuck_change_of_another_kind() {
     drop((first, second, third));
 }
 
-/// Tells when it is dropped.
+/// Sends a signal when it is dropped.
 struct Told(Sender<()>);
 
 impl Drop for Told {

@@ -1,13 +1,15 @@
-//! One thing done within a bound, by a thread that can be given up: opening.
+//! Runs a single operation, such as opening a device, with a timeout, on a thread that can be
+//! abandoned.
 
 use super::worker::{StartError, spawn};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
-/// Does it within the bound. What is made too late is dropped where it was made.
+/// Runs `make` with a timeout. A result that arrives too late is dropped on the thread that
+/// produced it.
 ///
 /// # Errors
-/// [`StartError`]: what `make` said, or that it did not come back.
+/// [`StartError`]: the error from `make`, or that `make` did not return in time.
 pub fn within<T: Send + 'static, E: Send + 'static>(
     name: &str,
     bound: Duration,

@@ -8,44 +8,44 @@ use std::thread;
 use std::time::Duration;
 use thiserror::Error;
 
-/// What a thread is asked to do.
+/// A message to the worker thread.
 enum ToWorker<T, R> {
-    /// Do this, and reply.
+    /// Run this job, and send its result.
     Job(Box<dyn FnOnce(&mut T) -> R + Send>, SyncSender<R>),
-    /// Have this with you until the end.
+    /// Create this companion, and keep it until the thread exits.
     Accompany(Companion),
 }
 
-/// One job, and companions that have come while the one before was under way.
+/// Queue capacity: one job, plus companions that arrived while the previous job was running.
 const QUEUED_MAX: usize = 4;
 
-/// A device's thread calls an ioctl and little else.
+/// The stack is small, because a device's thread does little more than call an ioctl.
 const STACK_BYTES: usize = 256 * 1024;
 
-/// Why there is no worker.
+/// Why a worker could not be started.
 #[derive(Debug, Error)]
 pub enum StartError<E> {
-    /// What was to be opened could not be.
+    /// Opening failed.
     #[error(transparent)]
     Open(E),
-    /// Opening outlived the bound; its thread has been given up.
+    /// Opening timed out, and its thread has been abandoned.
     #[error("opening took longer than the bound")]
     TimedOut,
-    /// No thread could be had.
+    /// No thread could be spawned.
     #[error("no thread could be started: {0}")]
     NoThread(String),
 }
 
-/// How a call ended.
+/// The outcome of a call.
 #[derive(Debug)]
 pub(super) enum Called<R> {
-    /// In time.
+    /// The job finished in time.
     Back(R),
-    /// Not within the bound. The reply is owed.
+    /// The job timed out, and its reply is outstanding.
     TimedOut,
-    /// Not begun: an earlier reply is still owed.
+    /// The job was not started, because an earlier reply is still outstanding.
     Busy,
-    /// Not begun, or never to end: the thread has died.
+    /// The thread has died, so the job was not started or will never finish.
     Gone,
 }
 
@@ -54,7 +54,8 @@ pub(super) fn spawn<E>(
     name: &str,
     run: impl FnOnce() + Send + 'static,
 ) -> Result<(), StartError<E>> {
-    // A name is at most fifteen bytes on Linux; the end of a path tells more than its beginning.
+    // Linux limits thread names to fifteen bytes, and the end of a path is the more informative
+    // part.
     let tail = name.rsplit('/').next().unwrap_or(name);
     // A NUL cannot be part of a thread's name.
     let tail = tail.replace('\0', "?");
@@ -66,7 +67,7 @@ pub(super) fn spawn<E>(
         .map_err(|error| StartError::NoThread(error.to_string()))
 }
 
-/// A thread that owns a `T`, seen from its caller.
+/// The caller's handle to a thread that owns a `T`.
 #[derive(Debug)]
 pub(super) struct Worker<T, R> {
     orders: SyncSender<ToWorker<T, R>>,
@@ -80,7 +81,7 @@ impl<T: Send + 'static, R: Send + 'static> Worker<T, R> {
         let (orders, inbox) = sync_channel(QUEUED_MAX);
         spawn(name, move || {
             let companions = serve(&mut value, &inbox);
-            // They go last: a lock is let go of when the device is closed.
+            // Drop the companions last, so that a lock is released only after the device is closed.
             drop(value);
             drop(companions);
         })?;
@@ -91,7 +92,7 @@ impl<T: Send + 'static, R: Send + 'static> Worker<T, R> {
         })
     }
 
-    /// Has the job done, and waits for it no longer than the bound.
+    /// Runs the job on the thread, and waits for it at most `bound`.
     pub(super) fn call(
         &mut self,
         bound: Duration,
@@ -101,7 +102,7 @@ impl<T: Send + 'static, R: Send + 'static> Worker<T, R> {
             return Called::Busy;
         }
         let (reply, replies) = sync_channel(1);
-        // Nothing is under way, so that the thread takes what it is sent: this does not block.
+        // This does not block: no job is running, so the thread is draining its queue.
         if self
             .orders
             .send(ToWorker::Job(Box::new(job), reply))
@@ -119,13 +120,15 @@ impl<T: Send + 'static, R: Send + 'static> Worker<T, R> {
         }
     }
 
-    /// The thread has this with it, from its next job on. Never blocks.
+    /// Gives the thread a companion, starting with its next job. Never blocks.
     pub(super) fn accompany(&self, with: Companion) {
-        // A thread that is stuck with so many that it has not taken needs no more; a dead one, none.
+        // Ignore failure: a stuck thread with a full queue needs no more companions, and a dead one
+        // needs none.
         let _full_or_gone = self.orders.try_send(ToWorker::Accompany(with));
     }
 
-    /// Is a reply still owed? One that has come back since is late.
+    /// Returns whether a reply is still outstanding. One that has arrived meanwhile is stored as
+    /// late.
     pub(super) fn owes(&mut self) -> bool {
         let Some(owed) = self.owed.take() else {
             return false;
@@ -133,19 +136,19 @@ impl<T: Send + 'static, R: Send + 'static> Worker<T, R> {
         match owed.try_recv() {
             Ok(late) => self.late = Some(late),
             Err(TryRecvError::Empty) => self.owed = Some(owed),
-            // The thread has died: the next job will not be taken.
+            // The thread has died, which the next call will detect.
             Err(TryRecvError::Disconnected) => {}
         }
         self.owed.is_some()
     }
 
-    /// The reply that came back after its caller had left, once.
+    /// Takes the reply that arrived after its call had timed out, if there is one.
     pub(super) fn take_late(&mut self) -> Option<R> {
         self.late.take()
     }
 }
 
-/// Until nobody will ask again: what the thread has with it.
+/// Runs jobs until the worker is dropped, and returns the thread's companions.
 fn serve<T, R>(value: &mut T, inbox: &Receiver<ToWorker<T, R>>) -> Vec<Box<dyn Any>> {
     let mut companions = Vec::new();
     while let Ok(order) = inbox.recv() {
@@ -154,7 +157,7 @@ fn serve<T, R>(value: &mut T, inbox: &Receiver<ToWorker<T, R>>) -> Vec<Box<dyn A
             ToWorker::Job(job, reply) => {
                 let done = job(value);
                 if reply.send(done).is_err() {
-                    // The worker was dropped: nobody will ask again.
+                    // The worker was dropped, so no more jobs will come.
                     break;
                 }
             }

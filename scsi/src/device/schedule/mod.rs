@@ -1,37 +1,39 @@
-//! The one language of fault schedules: which commands meet which fault. Pure.
+//! The language of fault schedules, which assign faults to commands. This module is pure.
 //!
-//! The fault wrapper of a [`super::Device`], the iSCSI target and the simulator read the same text.
+//! The fault wrapper of a [`super::Device`], the iSCSI target and the simulator all use this
+//! language.
 //!
 //! ```text
-//! schedule = rule { ( ";" | newline ) rule }         "#" starts a comment, to the end of the line
+//! schedule = rule { ( ";" | newline ) rule }     "#" starts a comment, to the end of the line
 //! rule     = [ when ] [ [ "on" ] what ] ":" action
 //!
 //! when     = "after" N        every match but the first N
 //!          | "first" N        the first N matches
-//!          | "at" N           the Nth match alone
-//!          | "every" N        each Nth match
-//!                             (nothing: every match)
+//!          | "at" N           only the Nth match
+//!          | "every" N        every Nth match
+//!                             (default: every match)
 //!
 //! what     = "any" | a command's name | "opcode" XX [ "/" SA ]
-//!          READ WRITE SYNC CAW TUR INQUIRY SPC2 RESERVE RELEASE PR-IN PR-OUT REGISTER PR-RESERVE PR-RELEASE
-//!          CLEAR PREEMPT ABORT MOVE RESET         (nothing: any command that carries a CDB)
+//!          READ WRITE SYNC CAW TUR INQUIRY SPC2 RESERVE RELEASE PR-IN PR-OUT REGISTER
+//!          PR-RESERVE PR-RELEASE CLEAR PREEMPT ABORT MOVE RESET
+//!                             (default: any command that carries a CDB)
 //!
-//! action   = "drop"                      the connection goes before the command has an effect
-//!          | "transport"                 performed, then the connection goes before the answer
+//! action   = "drop"                      the connection drops before the command takes effect
+//!          | "transport"                 performed; the connection drops before the reply
 //!          | "timeout-without-effect"    never performed, never answered
 //!          | "timeout-with-effect"       performed, never answered
 //!          | "late-effect" TIME          not answered, and performed TIME later
 //!          | "delay" TIME                performed and answered, TIME later
-//!          | "hang"                      this one and everything after it never answers
+//!          | "hang"                      this command and all later ones are never answered
 //!          | "sense" K/ASC/ASCQ          not performed; CHECK CONDITION with this sense (hex)
 //!          | "status" XX                 not performed; this status (hex)
 //!          | "conflict"                  not performed; RESERVATION CONFLICT
-//!          | "lie"                       not performed; GOOD, and zeros where data were asked for
+//!          | "lie"                       not performed; GOOD, with zeros for any requested data
 //!          | "truncate" N                performed; only the first N bytes of its data arrive
-//!          | "clear" N/XX                performed; of byte N of its data these bits arrive as 0 (hex)
-//!          | "reset" lun|target|bus|host the reset happens, then the command is performed
-//!          | "nexus-loss"                the nexus is lost and comes back, then the command is performed
-//!          | "power-cycle"               the device loses power and comes back, then the command is performed
+//!          | "clear" N/XX                performed; bits XX (hex) of data byte N arrive as 0
+//!          | "reset" lun|target|bus|host performed after this reset
+//!          | "nexus-loss"                performed after the nexus is lost and restored
+//!          | "power-cycle"               performed after the device is power-cycled
 //!
 //! TIME     = a number with "us", "ms" or "s"
 //! ```
@@ -39,10 +41,10 @@
 //! Examples: `after 3 PR-OUT: drop`; `every 5: delay 200ms`; `at 1 on WRITE: sense 06/29/00`.
 //!
 //! Invariants:
-//! * what is printed parses to the same schedule;
-//! * every rule counts its own matches, whether or not an earlier rule has decided the command;
-//! * the first rule that fires decides; a command meets at most one fault;
-//! * a word that is not in the language is an error that points at it, never ignored.
+//! * a printed schedule parses to the same schedule;
+//! * every rule counts its own matches, even if an earlier rule has fired for the command;
+//! * the first rule that fires wins, so a command gets at most one fault;
+//! * an unknown word is never ignored, but is an error that gives its position.
 
 mod parse;
 mod subject;
@@ -54,23 +56,23 @@ use crate::reservation::ResetScope;
 use std::fmt;
 use std::time::Duration;
 
-/// When, among its matches, a rule fires.
+/// Selects the matches on which a rule fires.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum When {
     /// Every match.
     Always,
-    /// Every match but the first so many.
+    /// Every match except the first N.
     After(u64),
-    /// The first so many.
+    /// The first N matches.
     First(u64),
-    /// This one alone, from 1.
+    /// Only the Nth match, counting from 1.
     At(u64),
-    /// Each so-manieth.
+    /// Every Nth match.
     Every(u64),
 }
 
 impl When {
-    /// Does it fire on this match, from 1?
+    /// Returns whether the rule fires on the `nth` match, counting from 1.
     const fn fires(self, nth: u64) -> bool {
         match self {
             Self::Always => true,
@@ -82,22 +84,22 @@ impl When {
     }
 }
 
-/// What happens to a command. The module says what each means.
+/// The fault to inject into a command. See the module's documentation for the syntax.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Action {
-    /// The connection goes before the command has an effect.
+    /// The connection drops before the command takes effect.
     Drop,
-    /// Performed, then the connection goes before the answer.
+    /// Performed; the connection then drops before the reply.
     Transport,
     /// Never performed, never answered.
     TimeoutWithoutEffect,
     /// Performed, never answered.
     TimeoutWithEffect,
-    /// Not answered, and performed so much later.
+    /// Not answered, and performed after this delay.
     LateEffect(Duration),
-    /// Performed and answered, so much later.
+    /// Performed and answered, with this delay.
     Delay(Duration),
-    /// This one and everything after it never answers.
+    /// This command and all later ones are never answered.
     Hang,
     /// Not performed; CHECK CONDITION with this sense.
     Sense {
@@ -114,13 +116,13 @@ pub enum Action {
     Conflict,
     /// Not performed; GOOD.
     Lie,
-    /// Performed; only so many bytes of its data arrive.
+    /// Performed; only the first N bytes of its data arrive.
     Truncate(usize),
-    /// Performed; of one byte of its data these bits arrive as zeros.
+    /// Performed; some bits of one data byte arrive as zeros.
     Clear {
-        /// Which byte, from 0.
+        /// The byte's offset, counting from 0.
         byte: usize,
-        /// Which of its bits.
+        /// The bits to clear.
         mask: u8,
     },
     /// This reset happens, then the command is performed.
@@ -134,15 +136,15 @@ pub enum Action {
 /// One rule.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Rule {
-    /// When, among its matches.
+    /// The matches on which the rule fires.
     pub when: When,
-    /// Which commands it matches.
+    /// The commands that the rule matches.
     pub selector: Selector,
-    /// What happens.
+    /// The fault to inject.
     pub action: Action,
 }
 
-/// A schedule and how far it has come.
+/// A list of rules, with the number of matches of each so far.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Schedule {
     rules: Vec<Rule>,
@@ -150,20 +152,20 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// A schedule of these rules, from its beginning.
+    /// Creates a schedule with these rules and no matches yet.
     #[must_use]
     pub fn new(rules: Vec<Rule>) -> Self {
         let matches = vec![0; rules.len()];
         Self { rules, matches }
     }
 
-    /// Its rules.
+    /// Returns the rules.
     #[must_use]
     pub fn rules(&self) -> &[Rule] {
         &self.rules
     }
 
-    /// What happens to the next command; counts it.
+    /// Counts the next command, and returns the fault to inject into it, if any.
     pub fn next(&mut self, subject: &Subject) -> Option<Action> {
         let mut decided = None;
         for (rule, matches) in self.rules.iter().zip(&mut self.matches) {
@@ -186,7 +188,7 @@ impl std::str::FromStr for Schedule {
     }
 }
 
-/// The rules in the language, joined by `"; "`.
+/// Formats the rules in the schedule language, joined by `"; "`.
 impl fmt::Display for Schedule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut separator = "";
@@ -234,7 +236,7 @@ impl fmt::Display for Action {
     }
 }
 
-/// The word for a scope in the language.
+/// Returns the keyword for a scope.
 const fn scope_word(scope: ResetScope) -> &'static str {
     match scope {
         ResetScope::Lun => "lun",
@@ -244,7 +246,7 @@ const fn scope_word(scope: ResetScope) -> &'static str {
     }
 }
 
-/// A time in the largest unit that keeps it whole.
+/// Formats a duration in the largest unit that gives a whole number.
 struct Time(Duration);
 
 impl fmt::Display for Time {

@@ -1,4 +1,4 @@
-//! Text to rules. An error says what is wrong, and where.
+//! Parses fault schedules. Each error has a description and a position.
 
 use super::{Action, Rule, Selector, When};
 use crate::reservation::ResetScope;
@@ -9,15 +9,16 @@ use thiserror::Error;
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("line {line}, column {column}: {what}")]
 pub struct ScheduleError {
-    /// From 1.
+    /// The line, counting from 1.
     pub line: usize,
-    /// From 1, in characters.
+    /// The column in characters, counting from 1.
     pub column: usize,
-    /// What is wrong, and what would be right.
+    /// What is wrong, and what was expected.
     pub what: String,
 }
 
-/// The most rules of a schedule: it is written by hand, and every command looks at each.
+/// Maximum number of rules. Schedules are written by hand, and each command is matched against
+/// every rule.
 const RULES_MAX: usize = 256;
 
 /// Parses a schedule.
@@ -117,7 +118,7 @@ impl<'a> Words<'a> {
         }
     }
 
-    /// An error at the word before.
+    /// Returns an error at the previous word.
     fn error_before(&mut self, what: &str) -> ScheduleError {
         self.next -= 1;
         self.error(what)
@@ -229,7 +230,7 @@ fn names() -> String {
     names.join(", ")
 }
 
-/// What an action may be, for messages.
+/// The valid actions, for error messages.
 const ACTIONS: &str = "drop, transport, timeout-without-effect, timeout-with-effect, late-effect, delay, hang, \
     sense, status, conflict, lie, truncate, clear, reset, nexus-loss, power-cycle";
 

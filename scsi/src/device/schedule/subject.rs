@@ -1,4 +1,4 @@
-//! What a fault rule looks at: a command, by operation code and service action, or a reset.
+//! What a fault rule matches: a command, by operation code and service action, or a reset.
 
 use crate::reservation::{ResetScope, Verb};
 use crate::wire::cdb::Cdb;
@@ -19,7 +19,7 @@ pub enum Subject {
 }
 
 impl Subject {
-    /// The command that this CDB asks for.
+    /// Returns the subject for this CDB.
     #[must_use]
     pub fn of_cdb(cdb: &Cdb) -> Self {
         let bytes = cdb.as_bytes();
@@ -29,7 +29,8 @@ impl Subject {
         }
     }
 
-    /// The command that this verb is (for the reads: its first one).
+    /// Returns the subject for this verb. A read that takes several commands counts as the first of
+    /// them.
     #[must_use]
     pub const fn of_verb(verb: &Verb) -> Self {
         let (opcode, service_action) = match verb {
@@ -62,20 +63,20 @@ impl Subject {
 pub enum Selector {
     /// Every command that carries a CDB.
     Any,
-    /// A name of the language.
+    /// A command name from the schedule language.
     Named(&'static Name),
-    /// An operation code, and perhaps a service action.
+    /// An operation code, with an optional service action.
     Opcode(u8, Option<u8>),
 }
 
-/// A name of the language, and what it stands for.
+/// A command name from the schedule language, and the commands that it matches.
 #[derive(PartialEq, Eq, Hash, Debug)]
 pub struct Name {
-    /// As it is written.
+    /// The name as written in a schedule.
     pub(super) word: &'static str,
-    /// The operation codes; none: resets.
+    /// The operation codes; empty to match resets.
     opcodes: &'static [u8],
-    /// The service actions; none: all.
+    /// The service actions; empty to match all.
     service_actions: &'static [u8],
 }
 
@@ -87,7 +88,7 @@ const fn name(word: &'static str, opcodes: &'static [u8], service_actions: &'sta
     }
 }
 
-/// Every name, as the module of the language lists them.
+/// All command names, in the order of the parent module's documentation.
 pub(super) static NAMES: [Name; 18] = [
     name("READ", &[0x08, 0x28, 0xa8, 0x88], &[]),
     name("WRITE", &[0x0a, 0x2a, 0xaa, 0x8a], &[]),
@@ -122,7 +123,7 @@ impl Selector {
             .map(Self::Named)
     }
 
-    /// Does it match?
+    /// Returns whether this selector matches the subject.
     #[must_use]
     pub fn matches(&self, subject: &Subject) -> bool {
         match (self, *subject) {

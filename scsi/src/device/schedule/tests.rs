@@ -1,4 +1,4 @@
-//! The language, by example.
+//! Tests of the schedule language, by example.
 
 use super::*;
 use crate::wire::cdb::Cdb;

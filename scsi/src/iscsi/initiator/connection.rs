@@ -1,7 +1,8 @@
-//! Bytes over TCP, each wait with a deadline.
+//! A TCP connection on which every wait has a deadline.
 //!
-//! Invariant: what is still queued when a connection is given up never arrives. The socket is reset, also when the process
-//! dies: a WRITE that came minutes later, when the network is back, could hit what another has written since.
+//! Invariant: data that is still queued when a connection is abandoned never arrives. The socket is
+//! reset, even if the process dies. Otherwise a WRITE could arrive minutes later, when the network
+//! recovers, and overwrite what another host has written since.
 
 #![expect(
     clippy::disallowed_methods,
@@ -16,23 +17,23 @@ use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-/// How much one read takes from the socket.
+/// Maximum number of bytes per read from the socket.
 const READ_BYTES: usize = 128 * 1024;
 
-/// A write waits only when the socket's buffer is full, that is when the target takes nothing. It looks at its
-/// deadline so often.
+/// Interval at which a blocked write checks its deadline. A write blocks only if the socket's
+/// buffer is full because the target is not reading.
 const WRITE_LOOK: Duration = Duration::from_millis(20);
 
-/// The longest data segment before anything was negotiated (RFC 7143 13.12).
+/// Maximum length of a data segment before negotiation (RFC 7143 13.12).
 const LOGIN_BYTES_MAX: usize = 8192;
 
-/// Why a wait ended without what was waited for.
+/// Why an operation on the connection failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum LinkError {
-    /// The deadline.
+    /// The deadline has passed.
     #[error("no answer in time")]
     TimedOut,
-    /// The connection is gone, or cannot be followed further.
+    /// The connection is lost, or its stream can no longer be parsed.
     #[error("{0}")]
     Lost(String),
 }
@@ -49,8 +50,8 @@ impl From<PduError> for LinkError {
     }
 }
 
-/// The addresses of a portal, within the time. The system's resolver cannot be bounded, so a thread waits
-/// for it and is given up.
+/// Resolves a portal's addresses, with a timeout. The system resolver has none, so it runs on a
+/// thread that can be abandoned.
 pub(super) fn resolve(portal: &Portal, bound: Duration) -> Result<Vec<SocketAddr>, LinkError> {
     if let Ok(address) = portal.host.parse() {
         return Ok(vec![SocketAddr::new(address, portal.port)]);
@@ -64,7 +65,7 @@ pub(super) fn resolve(portal: &Portal, bound: Duration) -> Result<Vec<SocketAddr
                 .to_socket_addrs()
                 .map(Iterator::collect::<Vec<_>>)
                 .map_err(|error| error.to_string());
-            // Nobody listens any more when the bound has passed.
+            // After a timeout, the receiver is gone.
             drop(answer.send(found));
         })
         .map_err(|error| LinkError::Lost(error.to_string()))?;
@@ -81,15 +82,15 @@ pub(super) struct Connection {
     stream: TcpStream,
     decoder: Decoder,
     digests: Digests,
-    /// What is to be sent.
+    /// The bytes queued for sending.
     out: Vec<u8>,
     buffer: Box<[u8]>,
-    /// The read time-out that the socket has.
+    /// The socket's current read timeout.
     read_timeout: Duration,
 }
 
 impl Connection {
-    /// Connects to the first address that answers, until the deadline.
+    /// Connects to the first address that accepts before the deadline.
     pub(super) fn open(addresses: &[SocketAddr], deadline: Instant) -> Result<Self, LinkError> {
         let mut error = LinkError::Lost("the name has no address".to_owned());
         for address in addresses {
@@ -120,24 +121,24 @@ impl Connection {
         })
     }
 
-    /// Both ends have said all: the connection is closed, not reset.
+    /// Closes the connection gracefully instead of resetting it, once both ends are done.
     pub(super) fn part(self) {
-        // It is closed either way.
+        // The socket is closed even if this fails.
         drop(SockRef::from(&self.stream).set_linger(None));
     }
 
-    /// What was agreed; holds from the next PDU on.
+    /// Applies the negotiated parameters, starting with the next PDU.
     pub(super) fn agree(&mut self, digests: Digests, receive_bytes_max: u32) {
         self.digests = digests;
         self.decoder.agree(digests, receive_bytes_max as usize);
     }
 
-    /// Puts a PDU with what is to be sent.
+    /// Queues a PDU for sending.
     pub(super) fn queue(&mut self, request: &Request) {
         request.emit(self.digests, &mut self.out);
     }
 
-    /// Sends what was queued. An error says whether some of it had left by then.
+    /// Sends the queued PDUs. An error includes whether any bytes had already been sent.
     pub(super) fn flush(&mut self, deadline: Instant) -> Result<(), (LinkError, bool)> {
         let out = std::mem::take(&mut self.out);
         let mut sent = 0;
@@ -161,7 +162,7 @@ impl Connection {
         Ok(())
     }
 
-    /// The next PDU, at the deadline at the latest.
+    /// Waits for the next PDU until the deadline.
     pub(super) fn receive(&mut self, deadline: Instant) -> Result<Response, LinkError> {
         loop {
             if let Some(response) = self.received()? {
@@ -171,7 +172,7 @@ impl Connection {
         }
     }
 
-    /// The next PDU of those that have arrived.
+    /// Returns the next PDU that is already buffered, if any.
     fn received(&mut self) -> Result<Option<Response>, LinkError> {
         Ok(match self.decoder.next_frame()? {
             Some(frame) => Some(Response::parse(frame)?),
@@ -181,8 +182,8 @@ impl Connection {
 
     fn read(&mut self, deadline: Instant) -> Result<(), LinkError> {
         let wait = left(deadline)?;
-        // Setting the time-out is a system call. One that is a little long is used again: the deadline
-        // is looked at after each wait.
+        // Setting the timeout is a system call, so reuse one that is close enough. The deadline is
+        // checked after each wait.
         if wait.abs_diff(self.read_timeout) > wait / 64 {
             self.stream.set_read_timeout(Some(wait)).map_err(lost)?;
             self.read_timeout = wait;
@@ -198,7 +199,7 @@ impl Connection {
         }
     }
 
-    /// The next PDU of those that have arrived or arrive without waiting.
+    /// Returns the next PDU that is available without blocking, if any.
     pub(super) fn poll(&mut self) -> Result<Option<Response>, LinkError> {
         if let Some(response) = self.received()? {
             return Ok(Some(response));
@@ -218,7 +219,8 @@ impl Connection {
     }
 }
 
-/// Nothing is wrong: it would have had to wait, or waited as long as it may at a time.
+/// Returns whether the error only means that the call was interrupted, would block, or reached the
+/// socket's timeout.
 fn is_passing(error: &std::io::Error) -> bool {
     matches!(
         error.kind(),
@@ -235,7 +237,7 @@ fn lost(error: std::io::Error) -> LinkError {
     LinkError::Lost(error.to_string())
 }
 
-/// What is left of the time.
+/// Returns the time left until the deadline.
 fn left(deadline: Instant) -> Result<Duration, LinkError> {
     match deadline.saturating_duration_since(Instant::now()) {
         Duration::ZERO => Err(LinkError::TimedOut),
@@ -256,7 +258,7 @@ mod tests {
         let soon = Instant::now() + Duration::from_secs(60);
         let mut connection = Connection::open(&[address], soon).unwrap();
         let (mut target, _) = listener.accept().unwrap();
-        // More than the buffers of both ends take, and the target reads nothing.
+        // Queue more than both ends can buffer, while the target reads nothing.
         for _ in 0..64 {
             connection.queue(&Request::NopOut(NopOut {
                 immediate: true,

@@ -1,6 +1,7 @@
-//! The device: one session, its loss reported, at most one new login a command.
+//! A device backed by one iSCSI session. Reports a lost session, and logs in again at most once per
+//! command.
 //!
-//! Several handles may share a session; they take turns, each within its bound.
+//! Several handles may share a session. They take turns, each within its own timeout.
 
 #![expect(
     clippy::disallowed_methods,
@@ -26,17 +27,17 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-/// How often the keep-alive looks. The strictest target that is known ends a session that it has heard nothing from for
-/// 5 s (FreeBSD's, and so TrueNAS's); LIO waits for 30 s.
+/// Interval between keep-alive checks. The strictest known target (FreeBSD's, also used by TrueNAS)
+/// drops a session after 5 s without traffic; LIO waits for 30 s.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
 
-/// How long a session that is no longer used waits for the answer to its logout.
+/// How long a dropped session waits for the logout response.
 const LOGOUT_BOUND: Duration = Duration::from_millis(500);
 
 /// I_T NEXUS LOSS OCCURRED.
 const NEXUS_LOSS: Attention = Attention::new(0x29, 0x07);
 
-/// What a session is opened with.
+/// Options for opening a session.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Where the target listens.
@@ -49,21 +50,21 @@ pub struct Options {
     pub initiator: String,
     /// This initiator port's identifier.
     pub isid: Isid,
-    /// What this end proves itself with.
+    /// The credentials with which this initiator authenticates.
     pub credentials: Option<Credentials>,
-    /// What the target must prove itself with.
+    /// The credentials with which the target must authenticate.
     pub target_credentials: Option<Credentials>,
-    /// What is negotiated.
+    /// The preferred values for parameter negotiation.
     pub wishes: Wishes,
 }
 
-/// Why there is no session.
+/// Why a session could not be opened.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// No TCP connection, or it was lost.
+    /// The TCP connection failed or was lost.
     #[error("{0}")]
     Connection(String),
-    /// Not within the bound.
+    /// The timeout expired.
     #[error("no answer within the bound")]
     TimedOut,
     /// The login failed.
@@ -80,23 +81,24 @@ impl From<LinkError> for ConnectError {
     }
 }
 
-/// A session that may be lost, and what must be said about that.
+/// A session, with the state needed to restore it and to report its loss.
 #[derive(Debug)]
 pub(super) struct Nexus {
     pub(super) options: Options,
-    /// Where every login begins, wherever the target sends us then.
+    /// The addresses at which every login starts, regardless of earlier redirects.
     pub(super) addresses: Vec<SocketAddr>,
-    /// The only CHAP algorithm to offer, where the target understands no list.
+    /// The only CHAP algorithm to offer, if the target does not accept a list.
     pub(super) only: Option<Algorithm>,
-    /// None after it was lost, and before there was one.
+    /// The current link, or `None` before the first login and after the session is lost.
     pub(super) link: Option<Link>,
-    /// A new session has replaced a lost one, and no caller has been told.
+    /// Whether a lost session has been replaced and no caller has been notified yet.
     pub(super) unreported: bool,
-    /// There was no session yet, and the first one must lead to the unit with this world-wide name ([`super::late`]).
+    /// The world-wide name that the unit must report. Set only until the first session is open
+    /// ([`super::late`]).
     pub(super) unproven: Option<String>,
 }
 
-/// One session, shared by its handles: whoever uses it takes it out and puts it back.
+/// The session shared by all handles. A handle takes the nexus out for use, then puts it back.
 #[derive(Debug)]
 struct Shared {
     nexus: Mutex<Option<Nexus>>,
@@ -104,18 +106,18 @@ struct Shared {
     initiator: TransportId,
 }
 
-/// A logical unit through one iSCSI session.
+/// A logical unit accessed through one iSCSI session.
 ///
-/// Clones share the session. The last one to go logs out.
+/// Clones share the session. Dropping the last clone logs out.
 #[derive(Clone, Debug)]
 pub struct IscsiDevice {
     shared: Arc<Shared>,
-    /// The keep-alive thread ends when the last of these goes.
+    /// The keep-alive thread exits when the last sender is dropped.
     _alive: mpsc::SyncSender<()>,
 }
 
 impl IscsiDevice {
-    /// Connects and logs in, within the bound.
+    /// Connects and logs in within the timeout `bound`.
     ///
     /// # Errors
     /// [`ConnectError`].
@@ -134,7 +136,7 @@ impl IscsiDevice {
         })
     }
 
-    /// The device of this nexus, and its keep-alive.
+    /// Creates the device and starts its keep-alive thread.
     pub(super) fn of(nexus: Nexus) -> Result<Self, ConnectError> {
         let initiator = TransportId::Iscsi {
             name: nexus.options.initiator.clone(),
@@ -157,13 +159,13 @@ impl IscsiDevice {
         })
     }
 
-    /// This end of the nexus.
+    /// Returns the initiator port of the nexus.
     #[must_use]
     pub fn initiator(&self) -> &TransportId {
         &self.shared.initiator
     }
 
-    /// Uses the nexus alone, from when it is free and until the deadline at the latest.
+    /// Runs `act` with exclusive access to the nexus, waiting for access until `deadline` at most.
     fn with_nexus<T>(
         &self,
         deadline: Instant,
@@ -197,11 +199,11 @@ impl IscsiDevice {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, Option<Nexus>> {
-        // Whoever panicked had taken the nexus out; what is there is sound.
+        // A thread that panicked had taken the nexus out, so the mutex's contents are valid.
         self.nexus.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes the nexus when it is free, if that is before the deadline.
+    /// Waits for the nexus and takes it. Returns `None` if the deadline passes first.
     fn take(&self, deadline: Instant) -> Option<Nexus> {
         let mut guard = self.lock();
         loop {
@@ -227,7 +229,7 @@ impl Shared {
 }
 
 impl Drop for Shared {
-    /// Logs out, so that the target need not find out by itself; waits a little for the answer.
+    /// Logs out, so that the target need not detect the loss. Waits briefly for the response.
     fn drop(&mut self) {
         if let Some(nexus) = self.lock().take() {
             nexus.log_out(Instant::now() + LOGOUT_BOUND);
@@ -235,13 +237,14 @@ impl Drop for Shared {
     }
 }
 
-/// Answers pings and notices a dead target while nobody uses the session. Never waits for the network.
+/// Replies to pings and detects a dead target while the session is idle. Never blocks on the
+/// network.
 fn keep_alive(shared: &Weak<Shared>, ended: &mpsc::Receiver<()>) {
     while ended.recv_timeout(KEEP_ALIVE) == Err(RecvTimeoutError::Timeout) {
         let Some(shared) = shared.upgrade() else {
             return;
         };
-        // Somebody uses it: then it is looked after.
+        // A session that is in use needs no keep-alive.
         let taken = shared.lock().take();
         if let Some(mut nexus) = taken {
             nexus.look_after();
@@ -250,18 +253,18 @@ fn keep_alive(shared: &Weak<Shared>, ended: &mpsc::Receiver<()>) {
     }
 }
 
-/// How an exchange ended that brought no answer.
+/// Why an exchange got no response.
 enum Failure {
     /// Nothing left this host.
     Unsent(String),
-    /// The caller's bound.
+    /// The caller's timeout expired.
     TimedOut,
     /// The session is gone.
     Lost(String),
 }
 
 impl Nexus {
-    /// Sees to it that there is a session. A new one is a login, and is reported.
+    /// Logs in if there is no session. A replaced session is flagged for reporting.
     fn ready(&mut self, deadline: Instant) -> Result<(), DeviceError> {
         if self.link.as_ref().is_some_and(|link| link.ending) {
             self.close(deadline);
@@ -284,7 +287,7 @@ impl Nexus {
         }
     }
 
-    /// Ends the session politely.
+    /// Closes the session with a logout.
     pub(super) fn close(&mut self, deadline: Instant) {
         if let Some(mut link) = self.link.take() {
             let (connection, session) = (&mut link.connection, &mut link.session);
@@ -307,7 +310,7 @@ impl Nexus {
         self.close(deadline);
     }
 
-    /// Sends what `start` starts and waits for what ends it.
+    /// Sends the requests that `start` queues, and waits until `ended` returns an outcome.
     fn exchange<T>(
         &mut self,
         data_out: &[u8],
@@ -353,14 +356,14 @@ impl Nexus {
         }
     }
 
-    /// What is under way is given up; the target is asked to abort it, and nobody waits for its answer.
+    /// Abandons the current task and asks the target to abort it, without waiting for a response.
     fn give_up(&mut self) {
         let Some(link) = &mut self.link else {
             return;
         };
         let (connection, session) = (&mut link.connection, &mut link.session);
         session.abandon(|request| connection.queue(&request));
-        // A target that ends nothing of what it was given, or takes no more bytes, is as good as gone.
+        // Treat the target as dead if it completes no tasks or accepts no more bytes.
         let a_moment = Instant::now() + Duration::from_millis(1);
         if session.is_clogged() || connection.flush(a_moment).is_err() {
             self.link = None;
@@ -463,7 +466,8 @@ impl Nexus {
         )?)
     }
 
-    /// Takes what has arrived, and pings. A target that has not answered the last ping is gone.
+    /// Handles received PDUs and sends a ping. Drops the link if the target stops replying to
+    /// pings.
     fn look_after(&mut self) {
         if let Some(link) = &mut self.link
             && !link.is_alive()
@@ -483,7 +487,7 @@ impl From<Failure> for DeviceError {
     }
 }
 
-/// A transfer's length, which has 32 bits.
+/// Returns the transfer length, which must fit in 32 bits.
 fn length_of(data: &[u8]) -> Result<u32, DeviceError> {
     u32::try_from(data.len())
         .map_err(|_| DeviceError::NotSent(Unsent::NoPath("more than 4 GiB of data".to_owned())))
@@ -501,7 +505,8 @@ fn completion(status: Status, sense: &[u8], transferred: usize) -> Completion {
     }
 }
 
-/// INQUIRY, REPORT LUNS and REQUEST SENSE meet no attentions (SAM-5 5.14).
+/// Returns whether the command reports unit attentions. INQUIRY, REPORT LUNS and REQUEST SENSE do
+/// not (SAM-5 5.14).
 fn meets_attentions(cdb: &Cdb) -> bool {
     !matches!(cdb.as_bytes().first(), Some(0x03 | 0x12 | 0xa0))
 }

@@ -1,4 +1,4 @@
-//! `iscsi://…` as a disk: one session for each portal, each a path and a nexus of its own.
+//! Opens an `iscsi://…` URL as a disk. Each portal gets its own session, path and nexus.
 
 use super::device::{ConnectError, IscsiDevice, Options as SessionOptions};
 use super::login::LoginError;
@@ -18,7 +18,7 @@ use crate::wire::status::Status;
 use crate::wire::transport_id::TransportId;
 use crate::wire::vpd::{DeviceIdentification, UnitSerial};
 
-/// Room for any answer to INQUIRY that is used here.
+/// Buffer size in bytes, enough for every INQUIRY response used here.
 const INQUIRY_BYTES: u16 = 1024;
 /// VPD pages (SPC-4 7.8).
 const UNIT_SERIAL: u8 = 0x80;
@@ -27,8 +27,8 @@ const DEVICE_IDENTIFICATION: u8 = 0x83;
 const NOTHING_THERE: u8 = 3;
 const PERIPHERAL_QUALIFIER_SHIFT: u32 = 5;
 
-/// Opens a URL: logs in through every portal. One that cannot be reached is left out while another can; an arbiter, which lives
-/// on, tries it again.
+/// Opens a URL by logging in through every portal. An unreachable portal is skipped if another one
+/// works; an arbiter is long-lived, so it retries the portal later.
 pub(crate) fn open_disk(name: &str, options: &Options<'_>) -> Result<Disk, OpenError> {
     let bad = |why: String| OpenError::BadName {
         name: Url::shown(name),
@@ -74,18 +74,18 @@ pub(crate) fn open_disk(name: &str, options: &Options<'_>) -> Result<Disk, OpenE
         paths.push(path(&session.name(), device, speaks_for, options)?);
     }
     let Some(identity) = identity else {
-        // A URL has a portal, and each has opened or failed.
+        // A URL has at least one portal, and each has either opened or failed.
         let first = failed.into_iter().next().map(|(_, error)| error);
         return Err(first.unwrap_or_else(|| bad("it names no portal".to_owned())));
     };
     let mut remarks = remarks(options.purpose, &keyring);
     for (session, error) in failed {
         match &identity.wwid {
-            // Without a name nobody could tell later whether it is the same disk.
+            // A later login needs the WWID to verify that it has reached the same disk.
             Some(wwid) if options.purpose == Purpose::Arbitrate => {
                 let device = IscsiDevice::later(session.settings(options)?, wwid.clone())
                     .map_err(|error| session.refused(error, options))?;
-                // Behind those that work.
+                // Deferred paths come after the working ones.
                 paths.push(path(&session.name(), device, session.isid, options)?);
                 remarks.push(format!("a path is tried again later: {error}"));
             }
@@ -102,7 +102,7 @@ pub(crate) fn open_disk(name: &str, options: &Options<'_>) -> Result<Disk, OpenE
     })
 }
 
-/// Does it say nothing of the target, and so nothing of its other portals?
+/// Returns whether the error concerns only one portal, so that the target's other portals may work.
 const fn is_of_the_portal(error: &OpenError) -> bool {
     matches!(
         error,
@@ -110,7 +110,7 @@ const fn is_of_the_portal(error: &OpenError) -> bool {
     )
 }
 
-/// The secrets, if they are needed and there are any.
+/// Loads the CHAP secrets, if a file was given.
 fn keyring(url: &Url, options: &Options<'_>) -> Result<Keyring, OpenError> {
     match (options.chap_file, &url.user) {
         (Some(file), _) => world::read_keyring(file).map_err(|why| OpenError::CannotOpen {
@@ -126,7 +126,7 @@ fn keyring(url: &Url, options: &Options<'_>) -> Result<Keyring, OpenError> {
 }
 
 fn isid(purpose: Purpose, portal: usize) -> Result<Isid, OpenError> {
-    // PORTALS_MAX is far below.
+    // `PORTALS_MAX` is far below `u8::MAX`.
     let portal = u8::try_from(portal).unwrap_or(u8::MAX);
     match purpose {
         Purpose::Arbitrate => Ok(arbiter_isid(portal)),
@@ -169,12 +169,12 @@ struct Session<'a> {
 }
 
 impl Session<'_> {
-    /// The name of its path.
+    /// Returns the name of the session's path.
     fn name(&self) -> String {
         self.url.of_portal(self.portal)
     }
 
-    /// What it is opened with.
+    /// Returns the options for opening the session.
     fn settings(&self, options: &Options<'_>) -> Result<SessionOptions, OpenError> {
         let with_chap = options.chap_file.is_some();
         let credentials = if with_chap {
@@ -205,7 +205,7 @@ impl Session<'_> {
         Ok((device, identity))
     }
 
-    /// The device with what its user wants around it, here too.
+    /// Applies the caller's device wrapper, so that it also covers identification.
     fn wrapped(&self, device: &IscsiDevice, options: &Options<'_>) -> Box<dyn Device> {
         let bare = || Box::new(device.clone()) as Box<dyn Device>;
         let wrap = options.wrap_device;
@@ -243,7 +243,8 @@ impl Session<'_> {
         }
     }
 
-    /// What it is, by INQUIRY alone: that consumes no attention and passes every reservation.
+    /// Identifies the unit using only INQUIRY, which consumes no unit attention and is allowed
+    /// under every reservation.
     fn identify(&self, device: &IscsiDevice, options: &Options<'_>) -> Result<Identity, OpenError> {
         let mut device = self.wrapped(device, options);
         let mut inquiry = |vpd| inquire(&mut *device, vpd, options);
@@ -284,7 +285,8 @@ impl Session<'_> {
     }
 }
 
-/// An arbiter goes by the world-wide name alone, and is in a hurry: it is one command, where it is told.
+/// Builds an identity from the world-wide name alone, if the page has one. An arbiter needs no
+/// more, and opens faster with a single command.
 fn identity_for_an_arbiter(page: &[u8]) -> Option<Identity> {
     let there = page.first()? >> PERIPHERAL_QUALIFIER_SHIFT == 0;
     let wwid = DeviceIdentification::parse(page).ok()?.wwid()?;
@@ -295,7 +297,7 @@ fn identity_for_an_arbiter(page: &[u8]) -> Option<Identity> {
     })
 }
 
-/// The answer to an INQUIRY; none when it was refused.
+/// Returns the INQUIRY data, or `None` if the command was rejected.
 fn inquire(
     device: &mut dyn Device,
     vpd: Option<u8>,
@@ -311,7 +313,8 @@ fn inquire(
     Ok((done.status == Status::GOOD).then_some(data))
 }
 
-/// Both handles of a path share the session: another login with its ISID would end it.
+/// Builds a path. Its two handles share the session, because a second login with the same ISID
+/// would terminate it.
 fn path(
     name: &str,
     device: IscsiDevice,

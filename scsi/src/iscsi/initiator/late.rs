@@ -1,6 +1,8 @@
-//! A session that could not be opened with its disk: every command tries to log in, until the portal serves that disk.
+//! Deferred login, for a portal that failed when the disk was opened. Every command retries the
+//! login until the portal serves that disk.
 //!
-//! Invariant: nothing of a caller's is sent before the unit behind the portal has told the name of the disk.
+//! Invariant: no caller's command is sent until the unit behind the portal has reported the disk's
+//! world-wide name.
 
 #![expect(
     clippy::disallowed_methods,
@@ -17,16 +19,16 @@ use crate::wire::status::Status;
 use crate::wire::vpd::DeviceIdentification;
 use std::time::Instant;
 
-/// Room for any page of names.
+/// Buffer size in bytes, enough for any Device Identification page.
 const PAGE_BYTES: u16 = 1024;
 /// Device Identification (SPC-4 7.8.5).
 const DEVICE_IDENTIFICATION: u8 = 0x83;
 
 impl IscsiDevice {
-    /// A session for later, to the unit with this world-wide name. Sends nothing.
+    /// Creates a device that logs in later to the unit with this world-wide name. Sends nothing.
     ///
     /// # Errors
-    /// When the OS has no thread to give.
+    /// Fails if the keep-alive thread cannot be spawned.
     pub(super) fn later(options: Options, wwid: String) -> Result<Self, ConnectError> {
         Self::of(Nexus {
             options,
@@ -40,7 +42,7 @@ impl IscsiDevice {
 }
 
 impl Nexus {
-    /// The first login, if it is the right unit that it leads to.
+    /// Performs the first login, and keeps the session only if it reaches the expected unit.
     pub(super) fn begin(&mut self, deadline: Instant) -> Result<(), DeviceError> {
         let left = deadline.saturating_duration_since(Instant::now());
         let link = resolve(&self.options.portal, left)
@@ -62,7 +64,8 @@ impl Nexus {
         }))
     }
 
-    /// By INQUIRY, which meets no attention and passes every reservation.
+    /// Reads the unit's world-wide name with INQUIRY, which consumes no unit attention and is
+    /// allowed under every reservation.
     fn name_of_unit(&mut self, deadline: Instant) -> Option<String> {
         let inquiry = Command::Inquiry {
             vpd: Some(DEVICE_IDENTIFICATION),

@@ -1,8 +1,9 @@
-//! A connection and the session on it: the login, wherever the target sends us, and what keeps it alive.
+//! A connection and its session: login, redirects and keep-alive.
 //!
 //! Invariants:
-//! * a login ends: it is sent on at most [`REDIRECTS_MAX`] times, and all of it has one deadline;
-//! * each login begins at the portal that the user named: clustered targets answer there with the node that serves now.
+//! * A login terminates: it follows at most [`REDIRECTS_MAX`] redirects, all under one deadline.
+//! * Each login starts at the portal that the user named, because clustered targets redirect from
+//!   there to the active node.
 
 #![expect(
     clippy::disallowed_methods,
@@ -20,10 +21,11 @@ use crate::iscsi::pdu::{Request, Response};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-/// How often one login may be sent on to another address. Arrays do it once.
+/// Maximum number of redirects in one login. Storage arrays redirect once.
 const REDIRECTS_MAX: u32 = 4;
 
-/// How many looks a ping may stay unanswered. A target that is busy for a while is not gone.
+/// Number of keep-alive checks for which a ping may stay unanswered, so that a briefly busy target
+/// is not considered dead.
 const SILENT_LOOKS_MAX: u32 = 3;
 
 /// A connection and the session on it.
@@ -31,19 +33,19 @@ const SILENT_LOOKS_MAX: u32 = 3;
 pub(super) struct Link {
     pub(super) connection: Connection,
     pub(super) session: Session,
-    /// The target has said that it will end the session.
+    /// Whether the target has announced that it will close the session.
     pub(super) ending: bool,
-    /// How many looks have found the last ping unanswered.
+    /// Number of keep-alive checks that have found the last ping unanswered.
     silent_looks: u32,
 }
 
-/// How one attempt to log in ended, where there is another to make.
+/// Why a login attempt failed, which determines whether to retry.
 enum Ended {
-    /// The target is there.
+    /// The target redirected the login to this address.
     Moved(String),
-    /// A list of CHAP algorithms was offered, and nothing came of it.
+    /// The login failed after a list of CHAP algorithms was offered.
     AtTheList,
-    /// For good.
+    /// A failure that is not retried.
     Failed(ConnectError),
 }
 
@@ -54,7 +56,8 @@ impl<E: Into<ConnectError>> From<E> for Ended {
 }
 
 impl Link {
-    /// Logs in. `only` is the one CHAP algorithm to offer, and is set where the target understands no list.
+    /// Logs in. `only` is the single CHAP algorithm to offer, and gets set if the target rejects a
+    /// list.
     pub(super) fn open(
         options: &Options,
         addresses: &[SocketAddr],
@@ -84,7 +87,7 @@ impl Link {
         }
     }
 
-    /// One login at these addresses.
+    /// Makes one login attempt at these addresses.
     fn log_in(
         options: &Options,
         addresses: &[SocketAddr],
@@ -117,7 +120,7 @@ impl Link {
                     let why = "something else than an answer".to_owned();
                     return Err(LoginError::Protocol(why).into());
                 }
-                // Some hang up instead of refusing.
+                // Some targets close the connection instead of rejecting the list.
                 Err(LinkError::Lost(_)) if login.ended_at_the_list() => {
                     return Err(Ended::AtTheList);
                 }
@@ -146,7 +149,7 @@ impl Link {
         }
     }
 
-    /// Takes one response; sends what it asks for.
+    /// Handles one response, and sends any requests that it triggers.
     pub(super) fn take(
         &mut self,
         response: Response,
@@ -162,9 +165,10 @@ impl Link {
         Ok(event)
     }
 
-    /// Takes what has arrived without waiting, and pings. False when the session is gone.
+    /// Handles received PDUs without blocking, and sends a ping. Returns `false` if the session is
+    /// lost.
     pub(super) fn is_alive(&mut self) -> bool {
-        // A write waits only for a full buffer; then it gets a moment and no more.
+        // A write blocks only if the buffer is full, and then gets a very short deadline.
         let a_moment = Instant::now() + Duration::from_millis(1);
         loop {
             match self.connection.poll() {

@@ -1,13 +1,13 @@
-//! The login as the initiator sees it (RFC 7143 section 6.3), pure.
+//! The initiator's side of the login (RFC 7143 section 6.3), as a pure state machine.
 //!
 //! ```text
 //!   start ──► Security ──(CHAP_A, CHAP_N/CHAP_R)──► Operational ──► LoggedIn
-//!                └── any refusal, any broken rule ──► LoginError
+//!                └── any refusal or protocol violation ──► LoginError
 //! ```
 //!
 //! Invariants:
-//! * a target that must prove itself and does not, is not logged in to;
-//! * at most [`EXCHANGES_MAX`] requests are sent, whatever the target answers.
+//! * The login fails if the target must authenticate and does not.
+//! * At most [`EXCHANGES_MAX`] requests are sent, whatever the target replies.
 
 use crate::iscsi::chap::{self, Algorithm, Credentials};
 use crate::iscsi::negotiation::{self, NegotiationError, Parameters, Wishes};
@@ -15,11 +15,11 @@ use crate::iscsi::pdu::{Isid, LoginRequest, LoginResponse, LoginStatus, Stage};
 use crate::iscsi::serial::Serial;
 use crate::iscsi::text::{Gather, Pairs, TextError};
 
-/// How many requests one login may take. CHAP both ways takes four; a target that has more to ask each
-/// time would never end.
+/// Maximum number of requests in one login. Mutual CHAP takes four. Without a limit, a target could
+/// prolong the login forever.
 const EXCHANGES_MAX: u32 = 16;
 
-/// What is said about oneself.
+/// The names and credentials used in a login.
 #[derive(Clone, Debug)]
 pub struct Identity {
     /// This initiator's name.
@@ -28,30 +28,30 @@ pub struct Identity {
     pub isid: Isid,
     /// The target's name.
     pub target: String,
-    /// What this end proves itself with; none: the target must do without.
+    /// The initiator's credentials, or `None` to log in without authentication.
     pub credentials: Option<Credentials>,
-    /// What the target must prove itself with.
+    /// The credentials with which the target must authenticate.
     pub target_credentials: Option<Credentials>,
 }
 
 /// Why a login failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LoginError {
-    /// The target said no.
+    /// The target refused the login.
     #[error("the target refused the login: {status}{}", hint(*.status, *.had_credentials))]
     Refused {
-        /// How it said so.
+        /// The status in the login response.
         status: LoginStatus,
-        /// Did this end offer to prove itself?
+        /// Whether the initiator offered to authenticate.
         had_credentials: bool,
     },
-    /// The target could not prove who it is.
+    /// The target failed to authenticate.
     #[error("the target did not prove that it knows its CHAP secret: it may be another")]
     TargetNotProven,
-    /// The target wants a kind of authentication that is not offered.
+    /// The target requires an authentication method that was not offered.
     #[error("the target wants {0} for authentication")]
     Method(String),
-    /// The target broke the protocol.
+    /// The target violated the protocol.
     #[error("the target broke the rules of a login: {0}")]
     Protocol(String),
 }
@@ -80,10 +80,10 @@ fn protocol(why: &str) -> LoginError {
     LoginError::Protocol(why.to_owned())
 }
 
-/// What a login ends with.
+/// The result of a successful login.
 #[derive(Clone, Debug)]
 pub struct LoggedIn {
-    /// What was agreed.
+    /// The negotiated parameters.
     pub parameters: Parameters,
     /// The next CmdSN.
     pub cmd_sn: Serial,
@@ -96,13 +96,13 @@ pub struct LoggedIn {
 /// What to do next.
 #[derive(Debug)]
 pub enum Step {
-    /// Send this, and wait for its answer.
+    /// Send this request and wait for the response.
     Send(LoginRequest),
-    /// Done.
+    /// The login is complete.
     LoggedIn(LoggedIn),
 }
 
-/// Where the exchange stands.
+/// The current phase of the login.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
     /// AuthMethod was sent.
@@ -115,7 +115,7 @@ enum Phase {
     Operational,
 }
 
-/// A login under way.
+/// A login in progress.
 #[derive(Debug)]
 pub struct Login {
     identity: Identity,
@@ -126,17 +126,17 @@ pub struct Login {
     parameters: Parameters,
     exchanges: u32,
     gather: Gather,
-    /// The only algorithm that is offered; none: all that there are.
+    /// The only algorithm to offer, or `None` to offer all.
     only: Option<Algorithm>,
     algorithm: Option<Algorithm>,
-    /// Where the target sent us.
+    /// The address to which the target redirected the login.
     moved_to: Option<String>,
     cmd_sn: Serial,
     exp_stat_sn: Serial,
 }
 
 impl Login {
-    /// Starts; the challenge is random, and new for each login.
+    /// Starts a login. `challenge` must be random, and fresh for each login.
     #[must_use]
     pub fn start(
         identity: Identity,
@@ -173,18 +173,19 @@ impl Login {
         (login, request)
     }
 
-    /// Offers this algorithm alone, and not a list: older LIO understands no list.
+    /// Offers only this algorithm, because older versions of LIO reject a list.
     pub const fn offer_only(&mut self, algorithm: Algorithm) {
         self.only = Some(algorithm);
     }
 
-    /// Did it end after a list of algorithms was offered and before a secret was used? One alone may be accepted.
+    /// Returns whether the login stopped after a list of algorithms was offered and before a secret
+    /// was used. A retry with a single algorithm may then succeed.
     #[must_use]
     pub fn ended_at_the_list(&self) -> bool {
         self.phase == Phase::Algorithm && self.only.is_none()
     }
 
-    /// The TargetAddress of a target that is elsewhere now (RFC 7143 11.13.5, status class 1).
+    /// Returns the TargetAddress of a redirect (RFC 7143 11.13.5, status class 1).
     #[must_use]
     pub fn moved_to(&self) -> Option<&str> {
         self.moved_to.as_deref()
@@ -203,10 +204,10 @@ impl Login {
         }
     }
 
-    /// Takes the target's answer.
+    /// Handles the target's response.
     ///
     /// # Errors
-    /// [`LoginError`]; the connection is of no more use then.
+    /// [`LoginError`], after which the connection is unusable.
     pub fn handle(&mut self, response: &LoginResponse) -> Result<Step, LoginError> {
         if !response.status.is_success() {
             if response.status.is_redirection()
@@ -235,7 +236,7 @@ impl Login {
         }
     }
 
-    /// Why the target says no. A secret that was not used is not to blame.
+    /// Converts a refusal to an error, without blaming a secret that has not been used yet.
     fn refused(&self, status: LoginStatus) -> LoginError {
         let had_credentials = self.identity.credentials.is_some();
         let unasked = match self.phase {
@@ -267,7 +268,7 @@ impl Login {
                 self.phase = Phase::Algorithm;
                 Ok(Step::Send(self.request(Stage::Security, None, &text)))
             }
-            // A target without authentication may leave the answer out.
+            // A target without authentication may omit `AuthMethod`.
             (Some("None") | None, _) if self.identity.target_credentials.is_none() => {
                 self.go_operational(response)
             }
@@ -276,7 +277,7 @@ impl Login {
         }
     }
 
-    /// The target has chosen an algorithm and sent its challenge.
+    /// Handles the target's choice of algorithm and its challenge.
     fn challenged(&mut self, answers: &Pairs) -> Result<Step, LoginError> {
         let Some(credentials) = &self.identity.credentials else {
             return Err(protocol("CHAP without having been offered it"));
@@ -296,7 +297,7 @@ impl Login {
         let proof = algorithm.response(id, &credentials.secret, &challenge);
         text.push("CHAP_R", chap::encode(&proof));
         if self.identity.target_credentials.is_some() {
-            // The same challenge back would let a target reflect it (RFC 7143 12.1.3).
+            // Sending the same challenge back would allow a reflection attack (RFC 7143 12.1.3).
             if challenge == self.challenge {
                 return Err(LoginError::TargetNotProven);
             }
@@ -356,7 +357,7 @@ impl Login {
     ) -> Result<Step, LoginError> {
         negotiation::conclude(answers, &self.wishes, &mut self.parameters)?;
         if response.next.is_none() {
-            // The target has had something to ask; what it said stands in `parameters`.
+            // The target is still negotiating. Its values so far are in `parameters`.
             return Ok(Step::Send(self.request(
                 Stage::Operational,
                 Some(Stage::FullFeature),

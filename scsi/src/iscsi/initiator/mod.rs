@@ -1,28 +1,29 @@
-//! The initiator: an iSCSI session from user space as a [`crate::device::Device`].
+//! The initiator: a user-space iSCSI session as a [`crate::device::Device`].
 //!
 //! ```text
 //!   IscsiDevice ──► Link: Connection (TCP, frames, deadlines) + Session (pure)
 //!        ▲                       ▲ Login (pure)
-//!        └── keep-alive thread: answers pings, notices a dead target, never waits
+//!        └── keep-alive thread: replies to pings, detects a dead target, never blocks
 //! ```
 //!
-//! | file | what it decides |
+//! | file | responsibility |
 //! |---|---|
 //! | `url` | how users name a logical unit |
-//! | `login` | who is who, and how to talk (pure) |
+//! | `login` | authentication and negotiation (pure) |
 //! | `session` | commands to PDUs and back (pure) |
-//! | `connection` | bytes over TCP, each wait with a deadline |
-//! | `link` | a login, wherever the target sends us; is the session alive |
-//! | `disk` | a URL as a disk |
-//! | `late` | a portal that did not work when its disk was opened |
-//! | `device` | the device: one session, its loss reported, one new login a command |
+//! | `connection` | TCP I/O, with a deadline on every wait |
+//! | `link` | login with redirects; liveness of the session |
+//! | `disk` | opening a URL as a disk |
+//! | `late` | deferred login to a portal that failed when the disk was opened |
+//! | `device` | one session; reports its loss and logs in again, once per command |
 //!
 //! Invariants:
-//! * every call returns within its bound, also when the network is dead;
-//! * a command is sent once. What happened to one whose session was lost is unknown, and is said to be;
-//! * a session that was lost is replaced by at most one login a command, and the caller learns of it: the
-//!   first command on the new session is not sent, it ends with I_T NEXUS LOSS OCCURRED (29/07), as
-//!   though the target had said so (many targets do not). An SPC-2 reservation is gone then.
+//! * Every call returns within its timeout, even if the network is down.
+//! * A command is sent once. If its session is lost, the outcome is reported as unknown.
+//! * A lost session is replaced with at most one login per command, and the caller is notified. The
+//!   first command on the new session is not sent, but fails with I_T NEXUS LOSS OCCURRED (29/07)
+//!   as if the target had reported it (many targets do not). Any SPC-2 reservation has been lost by
+//!   then.
 
 mod connection;
 mod device;
@@ -43,34 +44,36 @@ use super::pdu::Isid;
 use super::world;
 use std::io;
 
-/// The first four bytes of the ISIDs of an arbiter: type "random" (RFC 7143 11.12.5), always the same.
+/// The fixed first four bytes of an arbiter's ISIDs, of type "random" (RFC 7143 11.12.5).
 const ARBITER: [u8; 4] = [0x80, b'q', b'c', b't'];
 
-/// The ISID of the one process on a host that arbitrates, through its so-many-th portal.
+/// Returns the ISID that a host's single arbiter uses for the portal with this index.
 ///
-/// It never changes, so that a registration survives a re-login and a restart.
+/// The ISID is fixed, so that a registration survives a re-login and a restart.
 #[must_use]
 pub fn arbiter_isid(portal: u8) -> Isid {
     let [a, b, c, d] = ARBITER;
     Isid([a, b, c, d, 0, portal])
 }
 
-/// The first four bytes of the ISIDs of verbs that change reservations.
+/// The first four bytes of the ISIDs of subcommands that change reservations.
 const VERBS: [u8; 4] = [0x80, b'q', b'c', b'v'];
 
-/// The ISID of the one process on a host that changes persistent reservations by hand, through its so-many-th portal.
+/// Returns the ISID for manual changes to persistent reservations through the portal with this
+/// index. Only one process on a host uses it at a time.
 ///
-/// It never changes, so that a registration that one verb has made is there for the next.
+/// The ISID is fixed, so that a registration made by one subcommand is available to the next.
 #[must_use]
 pub fn verbs_isid(portal: u8) -> Isid {
     let [a, b, c, d] = VERBS;
     Isid([a, b, c, d, 0, portal])
 }
 
-/// An ISID of one's own, that ends nobody's session: random, and neither an arbiter's nor that of verbs.
+/// Returns a random ISID that displaces no other session. It avoids the prefixes used by arbiters
+/// and for manual changes.
 ///
 /// # Errors
-/// When there are no random bytes.
+/// Fails if no random bytes are available.
 pub fn own_isid() -> io::Result<Isid> {
     let random: [u8; 5] = world::random()?;
     let mut isid = [0x80, random[0], random[1], random[2], random[3], random[4]];

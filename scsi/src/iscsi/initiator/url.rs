@@ -1,9 +1,9 @@
-//! `iscsi://[user@]host[:port][,host[:port]…]/target/lun`, as users name a logical unit.
+//! The URL of a logical unit: `iscsi://[user@]host[:port][,host[:port]…]/target/lun`.
 //!
-//! Several portals are several ways to one unit, each a nexus of its own.
+//! Each portal is a separate path to the same unit, with its own nexus.
 //!
-//! A password has no place here: a URL stands in the process list and in logs, for everybody to read.
-//! Secrets come from a file ([`crate::iscsi::keyring`]).
+//! Passwords are not allowed, because URLs are visible in the process list and in logs. Secrets
+//! come from a file ([`crate::iscsi::keyring`]).
 
 use crate::iscsi::name::check_name;
 use crate::iscsi::pdu::Lun;
@@ -12,7 +12,7 @@ use std::fmt;
 /// The port that is assigned to iSCSI.
 const PORT: u16 = 3260;
 
-/// How many portals one URL may name. As many paths as an arbiter serves.
+/// Maximum number of portals in a URL, equal to the number of paths that an arbiter supports.
 pub const PORTALS_MAX: usize = 8;
 
 /// A portal: an address and a port.
@@ -36,8 +36,7 @@ impl fmt::Display for Portal {
 }
 
 impl Portal {
-    /// Reads a TargetAddress: an address, a port if it is not the assigned one, and perhaps a portal group (RFC 7143
-    /// 13.8).
+    /// Parses a TargetAddress: an address, with an optional port and portal group (RFC 7143 13.8).
     pub(super) fn of_target_address(text: &str) -> Result<Self, String> {
         portal(text.split(',').next().unwrap_or(text))
     }
@@ -48,7 +47,7 @@ impl Portal {
 pub struct Url {
     /// Which credentials to use.
     pub user: Option<String>,
-    /// At least one.
+    /// The portals; never empty.
     pub portals: Vec<Portal>,
     /// The target's name.
     pub target: String,
@@ -57,14 +56,14 @@ pub struct Url {
 }
 
 impl Url {
-    /// The URL of one of its portals alone.
+    /// Returns the URL with only the given portal.
     #[must_use]
     pub fn of_portal(&self, portal: &Portal) -> String {
         let lun = self.lun;
         format!("iscsi://{portal}/{}/{lun:?}", self.target)
     }
 
-    /// The text as it may be shown: what stands before the @ may be a secret, and is left out.
+    /// Redacts a URL for display. The part before the `@` is omitted, because it may be a secret.
     #[must_use]
     pub fn shown(text: &str) -> String {
         match text.rsplit_once('@') {
@@ -73,10 +72,10 @@ impl Url {
         }
     }
 
-    /// Reads a URL.
+    /// Parses a URL.
     ///
     /// # Errors
-    /// What is wrong with it. Never repeats what may be a password.
+    /// Returns a description of the problem, which never includes a possible password.
     pub fn parse(text: &str) -> Result<Self, String> {
         let rest = text
             .strip_prefix("iscsi://")

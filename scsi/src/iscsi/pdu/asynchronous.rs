@@ -4,12 +4,12 @@ use super::frame::Frame;
 use super::scsi::{sense_of, sense_segment};
 use super::{Counters, Lun, NO_TAG, PduError, opcode};
 
-/// What happened.
+/// The event that the target reports.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum AsyncEvent {
     /// A SCSI asynchronous event, with its sense data.
     Scsi(Vec<u8>),
-    /// The target asks to be logged out of, within so many seconds.
+    /// The target requests a logout within the given time.
     LogoutRequest {
         /// Parameter 3.
         within_seconds: u16,
@@ -21,20 +21,20 @@ pub enum AsyncEvent {
     },
     /// The target will drop all connections of the session.
     SessionDropped,
-    /// The target asks to negotiate anew.
+    /// The target requests renegotiation.
     Negotiate,
-    /// A code that is not known here.
+    /// An unknown event code.
     Other(u8),
 }
 
 /// Asynchronous Message.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Async {
-    /// The logical unit, where one is meant.
+    /// The logical unit, if the event concerns one.
     pub lun: Lun,
     /// The target's counters.
     pub counters: Counters,
-    /// What happened.
+    /// The reported event.
     pub event: AsyncEvent,
 }
 

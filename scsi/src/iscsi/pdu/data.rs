@@ -9,7 +9,7 @@ const STATUS: u8 = 0x01;
 /// SCSI Data-Out.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct DataOut {
-    /// The last of its burst.
+    /// Whether this is the last PDU of the burst.
     pub is_final: bool,
     /// The logical unit.
     pub lun: Lun,
@@ -59,14 +59,14 @@ impl DataOut {
 pub struct DataInStatus {
     /// The SAM status; never one that comes with sense data.
     pub status: u8,
-    /// What was not, or would have been, moved.
+    /// The residual count.
     pub residual: Residual,
 }
 
 /// SCSI Data-In.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct DataIn {
-    /// The last of its burst.
+    /// Whether this is the last PDU of the burst.
     pub is_final: bool,
     /// The logical unit; only meaningful with a transfer tag.
     pub lun: Lun,
@@ -74,13 +74,13 @@ pub struct DataIn {
     pub task_tag: u32,
     /// Target Transfer Tag; [`NO_TAG`](super::NO_TAG) where no acknowledgement is asked for.
     pub transfer_tag: u32,
-    /// The target's counters; StatSN only counts with a status.
+    /// The target's counters. StatSN is valid only if the PDU carries a status.
     pub counters: Counters,
     /// Counts the Data-In PDUs of the command, from 0.
     pub data_sn: u32,
     /// Where the data belongs in the command's data.
     pub offset: u32,
-    /// The command's status, where this PDU brings it.
+    /// The command's status, if this PDU carries it.
     pub status: Option<DataInStatus>,
     /// The data.
     pub data: Vec<u8>,
@@ -140,15 +140,15 @@ pub struct R2t {
     pub lun: Lun,
     /// Initiator Task Tag.
     pub task_tag: u32,
-    /// To be repeated in the Data-Out that answers.
+    /// Target Transfer Tag, which the Data-Out must echo.
     pub transfer_tag: u32,
-    /// The target's counters; StatSN is the next one and not counted.
+    /// The target's counters. StatSN is the next value, and does not advance.
     pub counters: Counters,
     /// Counts the R2Ts of the command, from 0.
     pub r2t_sn: u32,
-    /// From where in the command's data.
+    /// The byte offset of the requested data.
     pub offset: u32,
-    /// How much; never 0.
+    /// Number of bytes requested; never 0.
     pub desired_bytes: u32,
 }
 

@@ -1,10 +1,10 @@
-//! Frames: where one PDU ends and the next begins in the bytes of a connection, and digests.
+//! Framing of PDUs in a byte stream, and digests.
 //!
 //! Invariants:
-//! * a frame is given out whole or not at all, and only after its digests were found right;
-//! * a header that announces more data than the bound is an error before any of that data is kept, so a
-//!   decoder holds at most one frame and what one push brought;
-//! * after an error nothing more comes out: where the next PDU begins is no longer known.
+//! * A frame is returned only when it is complete and its digests have been verified.
+//! * A header that announces more data than the limit fails before that data is buffered, so a
+//!   decoder holds at most one frame plus one push.
+//! * No frame is returned after an error, because the next PDU boundary is unknown.
 
 use super::Lun;
 use crate::iscsi::serial::Serial;
@@ -23,24 +23,24 @@ const DATA_BYTES_MAX: usize = 0xff_ffff;
 /// Which parts of a PDU carry a CRC32C (RFC 7143 13.1).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Digests {
-    /// After the header segments.
+    /// Whether a digest follows the header segments.
     pub header: bool,
-    /// After the data segment, where there is one.
+    /// Whether a digest follows each non-empty data segment.
     pub data: bool,
 }
 
-/// Why the bytes of a connection cannot be followed further.
+/// An unrecoverable framing error.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum FrameError {
-    /// More data than this end has said that it takes.
+    /// The data segment exceeds this side's declared limit.
     #[error("a data segment of {announced} bytes, where at most {bound} were agreed")]
     DataTooLong {
         /// The header's DataSegmentLength.
         announced: usize,
-        /// The bound.
+        /// The limit in bytes.
         bound: usize,
     },
-    /// The header is damaged, so its length fields cannot be believed.
+    /// The header is corrupt, so its length fields cannot be trusted.
     #[error("header digest error")]
     HeaderDigest,
     /// The data is damaged.
@@ -60,10 +60,10 @@ pub struct Frame {
 }
 
 impl Frame {
-    /// A header of this opcode, all else zero, with this data segment.
+    /// Creates a frame with this data segment, and a header that is zero except for the opcode.
     ///
     /// # Panics
-    /// When the data does not fit 24 bits of length: nothing that is built here comes near.
+    /// Panics if the data length exceeds 24 bits. All frames built here are far smaller.
     #[must_use]
     pub(super) fn new(opcode: u8, data: Vec<u8>) -> Self {
         assert!(
@@ -103,7 +103,7 @@ impl Frame {
         }
     }
 
-    /// Are these bits of byte 1 set?
+    /// Returns whether `flag` is set in byte 1.
     pub(super) const fn has_flag(&self, flag: u8) -> bool {
         self.header[1] & flag != 0
     }
@@ -160,10 +160,11 @@ impl Frame {
         self.u32_at(16)
     }
 
-    /// Appends the PDU as it travels.
+    /// Appends the PDU's wire encoding to `out`.
     ///
     /// # Panics
-    /// When the additional headers are no whole words or more than 255 of them: none of ours are.
+    /// Panics if the additional headers are not word-aligned or exceed 255 words, which ours never
+    /// do.
     pub(super) fn emit(&self, digests: Digests, out: &mut Vec<u8>) {
         let words = self.additional.len() / 4;
         assert!(self.additional.len().is_multiple_of(4), "whole words");
@@ -196,10 +197,10 @@ const fn padded(length: usize) -> usize {
     length.next_multiple_of(4)
 }
 
-/// Cuts frames out of a byte stream.
+/// Splits a byte stream into frames.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Decoder {
-    /// What has arrived and is not given out; consumed from `at` on.
+    /// The received bytes. Those from `at` onwards are not consumed yet.
     buffer: Vec<u8>,
     at: usize,
     digests: Digests,
@@ -208,7 +209,7 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    /// A decoder at the start of a connection: no digests, data segments up to this bound.
+    /// Creates a decoder for a new connection, without digests and with this data segment limit.
     #[must_use]
     pub const fn new(data_bytes_max: usize) -> Self {
         Self {
@@ -223,13 +224,13 @@ impl Decoder {
         }
     }
 
-    /// What was agreed in the login; holds from the next frame on.
+    /// Applies the negotiated settings, starting with the next frame.
     pub const fn agree(&mut self, digests: Digests, data_bytes_max: usize) {
         self.digests = digests;
         self.data_bytes_max = data_bytes_max;
     }
 
-    /// Takes bytes that have arrived.
+    /// Buffers received bytes.
     pub fn push(&mut self, bytes: &[u8]) {
         if self.broken.is_some() {
             return;
@@ -243,16 +244,16 @@ impl Decoder {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// Is a PDU under way, of which the rest has not arrived?
+    /// Returns whether a PDU has been partly received.
     #[must_use]
     pub const fn is_within_frame(&self) -> bool {
         self.at < self.buffer.len()
     }
 
-    /// The next whole frame, if all of it has arrived.
+    /// Returns the next frame, or `None` if it is incomplete.
     ///
     /// # Errors
-    /// [`FrameError`], from then on always.
+    /// [`FrameError`], which every later call returns too.
     pub fn next_frame(&mut self) -> Result<Option<Frame>, FrameError> {
         match self.broken {
             Some(error) => Err(error),
@@ -304,8 +305,8 @@ impl Decoder {
     }
 }
 
-/// Do the first four bytes of `after` hold the CRC32C of `covered`? On the wire its bytes stand low first
-/// (RFC 7143 13.1 and its example B.4).
+/// Returns whether `after` starts with the CRC32C of `covered`. The digest is little-endian on the
+/// wire (RFC 7143 13.1 and example B.4).
 fn sum_matches(covered: &[u8], after: &[u8]) -> bool {
     after.first_chunk() == Some(&crc32c::crc32c(covered).to_le_bytes())
 }

@@ -8,8 +8,8 @@ use std::fmt;
 const TRANSIT: u8 = 0x80;
 const CONTINUE: u8 = 0x40;
 
-/// The initiator's part of a session's identifier. With the initiator's name it names an initiator port, so
-/// a persistent reservation is registered for it.
+/// The initiator's part of a session identifier. Together with the initiator name, it identifies
+/// the initiator port to which a registration belongs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Isid(pub [u8; 6]);
 
@@ -29,10 +29,10 @@ impl fmt::Debug for Isid {
 /// A stage of a login.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub enum Stage {
-    /// Who is it?
+    /// Security negotiation (authentication).
     #[default]
     Security,
-    /// How shall we talk?
+    /// Negotiation of the operational parameters.
     Operational,
     /// Logged in.
     FullFeature,
@@ -57,7 +57,7 @@ impl Stage {
     }
 }
 
-/// The stages that a login PDU names in its byte 1: where it is, and where it would go.
+/// Parses the current and next stage from byte 1 of a login PDU.
 fn stages(frame: &Frame) -> Result<(Stage, Option<Stage>), PduError> {
     let invalid = PduError::Field {
         opcode: frame.opcode(),
@@ -98,17 +98,17 @@ fn isid(frame: &Frame) -> Isid {
 pub struct LoginRequest {
     /// The stage that the initiator is in.
     pub current: Stage,
-    /// The stage that it is ready to go to.
+    /// The stage that the initiator is ready to enter.
     pub next: Option<Stage>,
-    /// The text goes on in the next request.
+    /// Whether the text continues in the next request.
     pub more: bool,
-    /// The highest version that it speaks; there is only 0.
+    /// The highest version that the initiator supports. Only version 0 exists.
     pub version_max: u8,
-    /// The lowest version that it speaks.
+    /// The lowest version that the initiator supports.
     pub version_min: u8,
     /// The initiator's part of the session's identifier.
     pub isid: Isid,
-    /// The target's part: 0 for a new session.
+    /// The target's part of the session identifier, or 0 for a new session.
     pub tsih: u16,
     /// Initiator Task Tag.
     pub task_tag: u32,
@@ -157,7 +157,7 @@ impl LoginRequest {
     }
 }
 
-/// How a login went: class and detail (RFC 7143 11.13.5). Unknown codes are kept.
+/// The status class and detail of a login (RFC 7143 11.13.5). Unknown codes are preserved.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct LoginStatus {
     /// Status-Class.
@@ -167,13 +167,13 @@ pub struct LoginStatus {
 }
 
 impl LoginStatus {
-    /// It goes on, or is done.
+    /// The login is proceeding or complete.
     pub const SUCCESS: Self = Self::new(0, 0);
     /// The target is at another address now, and may come back.
     pub const MOVED_TEMPORARILY: Self = Self::new(1, 1);
     /// The initiator did something that is not allowed.
     pub const INITIATOR_ERROR: Self = Self::new(2, 0);
-    /// The initiator could not be authenticated, or authentication is wanted.
+    /// Authentication failed or is required.
     pub const AUTHENTICATION_FAILURE: Self = Self::new(2, 1);
     /// The initiator may not use this target.
     pub const AUTHORIZATION_FAILURE: Self = Self::new(2, 2);
@@ -183,7 +183,7 @@ impl LoginStatus {
     pub const UNSUPPORTED_VERSION: Self = Self::new(2, 5);
     /// No more connections in this session.
     pub const TOO_MANY_CONNECTIONS: Self = Self::new(2, 6);
-    /// A parameter that must be there is not.
+    /// A required parameter is missing.
     pub const MISSING_PARAMETER: Self = Self::new(2, 7);
     /// This session type is not supported.
     pub const SESSION_TYPE: Self = Self::new(2, 9);
@@ -191,27 +191,27 @@ impl LoginStatus {
     pub const NO_SESSION: Self = Self::new(2, 10);
     /// The request does not fit the stage of the login.
     pub const INVALID_DURING_LOGIN: Self = Self::new(2, 11);
-    /// The target has no room.
+    /// The target is out of resources.
     pub const OUT_OF_RESOURCES: Self = Self::new(3, 2);
 
     const fn new(class: u8, detail: u8) -> Self {
         Self { class, detail }
     }
 
-    /// Is the target elsewhere now? Then TargetAddress says where.
+    /// Returns whether the target has moved to the address in TargetAddress.
     #[must_use]
     pub const fn is_redirection(self) -> bool {
         self.class == 1
     }
 
-    /// Does the login go on?
+    /// Returns whether the login may proceed.
     #[must_use]
     pub const fn is_success(self) -> bool {
         self.class == 0
     }
 }
 
-/// As an operator reads it.
+/// Formats the status for operators.
 impl fmt::Display for LoginStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match (self.class, self.detail) {
@@ -249,15 +249,15 @@ impl fmt::Debug for LoginStatus {
 pub struct LoginResponse {
     /// The stage that the target is in.
     pub current: Stage,
-    /// The stage that both now go to.
+    /// The stage that both sides enter next.
     pub next: Option<Stage>,
-    /// The text goes on in the next response.
+    /// Whether the text continues in the next response.
     pub more: bool,
     /// The highest version that the target speaks.
     pub version_max: u8,
-    /// The version that is spoken.
+    /// The version in use.
     pub version_active: u8,
-    /// As in the request.
+    /// The ISID from the request.
     pub isid: Isid,
     /// The target's part of the session's identifier; not 0 once logged in.
     pub tsih: u16,
@@ -265,7 +265,7 @@ pub struct LoginResponse {
     pub task_tag: u32,
     /// The target's counters.
     pub counters: Counters,
-    /// How it went.
+    /// The login status.
     pub status: LoginStatus,
     /// `key=value` pairs.
     pub text: Vec<u8>,
@@ -274,7 +274,7 @@ pub struct LoginResponse {
 impl LoginResponse {
     pub(super) fn parse(frame: Frame) -> Result<Self, PduError> {
         let status = LoginStatus::new(frame.header[36], frame.header[37]);
-        // After a failure the stages mean nothing, and targets put there what they like.
+        // After a failure the stages are meaningless, and targets send arbitrary values.
         let (current, next) = match stages(&frame) {
             Ok(stages) => stages,
             Err(_) if !status.is_success() => (Stage::Security, None),

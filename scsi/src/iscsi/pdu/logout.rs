@@ -4,28 +4,27 @@ use super::frame::Frame;
 use super::{Counters, opcode};
 use crate::iscsi::serial::Serial;
 
-/// Why somebody logs out.
+/// The reason for a logout.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum LogoutReason {
     /// The session ends.
     CloseSession,
-    /// The connection ends; with one connection a session, the session too.
+    /// Closes the connection, and thus the session, which has only one.
     CloseConnection,
-    /// A code that is not known here (removal for recovery too, which belongs to higher error recovery
-    /// levels).
+    /// Any other code, including removal for recovery, which needs a higher error recovery level.
     Other(u8),
 }
 
 /// Logout Request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct LogoutRequest {
-    /// Not counted by CmdSN; to be taken at once.
+    /// Whether the PDU is delivered immediately, without advancing CmdSN.
     pub immediate: bool,
-    /// Why.
+    /// The reason for the logout.
     pub reason: LogoutReason,
     /// Initiator Task Tag.
     pub task_tag: u32,
-    /// The connection that is meant.
+    /// The ID of the connection to close.
     pub connection: u16,
     /// CmdSN.
     pub cmd_sn: Serial,
@@ -77,7 +76,7 @@ pub struct LogoutResponse {
 }
 
 impl LogoutResponse {
-    /// Closed.
+    /// The session or connection was closed.
     pub const CLOSED: u8 = 0;
     /// There is no such connection.
     pub const NO_CONNECTION: u8 = 1;

@@ -1,24 +1,24 @@
 //! iSCSI PDUs (RFC 7143 section 11) as values.
 //!
 //! ```text
-//!   byte 0      1       2-3      4        5-7          8-15            16-19            20-47
-//!   ┌─────────┬───────┬────────┬────────┬────────────┬───────────────┬────────────────┬─────────────────┐
-//!   │I, opcode│F,flags│ of the │AHS len │data segment│LUN, or of the │initiator task  │ of the opcode   │
-//!   │         │       │ opcode │(words) │length      │opcode         │tag             │                 │
-//!   └─────────┴───────┴────────┴────────┴────────────┴───────────────┴────────────────┴─────────────────┘
+//!   byte 0      1       2-3      4        5-7          8-15            16-19     20-47
+//!   ┌─────────┬───────┬────────┬────────┬────────────┬───────────────┬─────────┬────────┐
+//!   │I, opcode│F,flags│opcode- │AHS len │data segment│LUN, or        │initiator│opcode- │
+//!   │         │       │specific│(words) │length      │opcode-specific│task tag │specific│
+//!   └─────────┴───────┴────────┴────────┴────────────┴───────────────┴─────────┴────────┘
 //!   [additional header segments] [header digest] [data segment, padded to 4] [data digest]
 //! ```
 //!
-//! A [`Decoder`] cuts frames out of the bytes of a connection; [`Request::parse`] and [`Response::parse`]
-//! make values of frames; `emit` appends a value to what will be sent.
+//! A [`Decoder`] splits a connection's bytes into frames. [`Request::parse`] and
+//! [`Response::parse`] turn frames into values, and `emit` appends a value to an output buffer.
 //!
 //! Invariants:
-//! * no input panics, and nothing is allocated beyond the bound that the decoder was given;
-//! * whatever a value can hold is emitted so that parsing it gives the value back (unassigned bits of
-//!   a header are not kept);
-//! * an opcode or a code that is not known is an error or a kept number, never a guess.
+//! * No input causes a panic, or an allocation beyond the decoder's limit.
+//! * Every value round-trips through `emit` and `parse`. Unassigned header bits are not preserved.
+//! * An unknown opcode or code is either rejected or preserved as a number.
 //!
-//! Not here: SNACK and TASK REASSIGN (they belong to error recovery above level 0); bidirectional commands.
+//! Not implemented: SNACK and TASK REASSIGN (error recovery above level 0), and bidirectional
+//! commands.
 
 mod asynchronous;
 mod data;
@@ -51,7 +51,8 @@ pub use text::{TextRequest, TextResponse};
 use super::serial::Serial;
 use std::fmt;
 
-/// A tag that stands for no task: in an Initiator Task Tag, a Target Transfer Tag or a Referenced Task Tag.
+/// A tag that stands for no task: in an Initiator Task Tag, a Target Transfer Tag or a Referenced
+/// Task Tag.
 pub const NO_TAG: u32 = 0xffff_ffff;
 
 /// A logical unit number, as its eight bytes (SAM-5 4.7).
@@ -70,7 +71,7 @@ impl Lun {
         }
     }
 
-    /// Its number, where it has a single level of peripheral (bus 0) or flat addressing.
+    /// Returns the number, if the LUN uses single-level peripheral (bus 0) or flat addressing.
     #[must_use]
     pub const fn number(self) -> Option<u16> {
         match self.0 {
@@ -95,7 +96,7 @@ impl fmt::Debug for Lun {
     }
 }
 
-/// The counters that every PDU of a target carries: its own number, and the window for commands.
+/// The counters in every PDU from a target: the status number and the command window.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Counters {
     /// StatSN: the number of this status, or the next one where the PDU carries none.
@@ -106,10 +107,10 @@ pub struct Counters {
     pub max_cmd_sn: Serial,
 }
 
-/// Why a frame is not a PDU that is known here.
+/// Why a frame could not be parsed as a PDU.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum PduError {
-    /// An opcode that this end does not take.
+    /// An opcode that this side does not accept.
     #[error("opcode {0:#04x} is not expected here")]
     Opcode(u8),
     /// A field has a value that the protocol forbids. The offset counts from the header's start.
@@ -117,10 +118,10 @@ pub enum PduError {
     Field {
         /// Opcode of the PDU.
         opcode: u8,
-        /// Where.
+        /// The field's byte offset in the header.
         offset: u8,
     },
-    /// A data segment that is shorter than what it says it holds.
+    /// The data segment is shorter than its declared contents.
     #[error("the data segment of opcode {opcode:#04x} is cut short")]
     Data {
         /// Opcode of the PDU.

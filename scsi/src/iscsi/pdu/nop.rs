@@ -7,19 +7,19 @@ use crate::iscsi::serial::Serial;
 /// NOP-Out: the initiator's ping, or its answer to one.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct NopOut {
-    /// Not counted by CmdSN; to be taken at once.
+    /// Whether the PDU is delivered immediately, without advancing CmdSN.
     pub immediate: bool,
-    /// As in the ping that is answered.
+    /// In a reply, the LUN from the target's ping.
     pub lun: Lun,
-    /// Initiator Task Tag; [`NO_TAG`](super::NO_TAG) where no answer is wanted.
+    /// Initiator Task Tag, or [`NO_TAG`](super::NO_TAG) if no reply is requested.
     pub task_tag: u32,
-    /// The ping that is answered, or [`NO_TAG`](super::NO_TAG).
+    /// In a reply, the tag of the target's ping; otherwise [`NO_TAG`](super::NO_TAG).
     pub transfer_tag: u32,
     /// CmdSN.
     pub cmd_sn: Serial,
     /// ExpStatSN.
     pub exp_stat_sn: Serial,
-    /// To be sent back.
+    /// The ping data, which a reply echoes.
     pub data: Vec<u8>,
 }
 
@@ -51,15 +51,15 @@ impl NopOut {
 /// NOP-In: the target's ping, its answer to one, or only its counters.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct NopIn {
-    /// To be repeated in the answer.
+    /// The LUN, which the reply must echo.
     pub lun: Lun,
-    /// The ping that is answered, or [`NO_TAG`](super::NO_TAG).
+    /// In a reply, the tag of the initiator's ping; otherwise [`NO_TAG`](super::NO_TAG).
     pub task_tag: u32,
-    /// To be repeated in the answer; [`NO_TAG`](super::NO_TAG) where none is wanted.
+    /// The tag that the reply must echo, or [`NO_TAG`](super::NO_TAG) if no reply is requested.
     pub transfer_tag: u32,
     /// The target's counters.
     pub counters: Counters,
-    /// What the ping carried.
+    /// The ping data.
     pub data: Vec<u8>,
 }
 

@@ -1,4 +1,4 @@
-//! Reject: the target could not take a PDU (RFC 7143 11.17).
+//! Reject: the target could not accept a PDU (RFC 7143 11.17).
 
 use super::frame::{Frame, HEADER_BYTES};
 use super::{Counters, NO_TAG, PduError, opcode};
@@ -24,7 +24,7 @@ impl RejectReason {
     pub const INVALID_FIELD: Self = Self(0x09);
 }
 
-/// As an operator reads it.
+/// Formats the reason for operators.
 impl std::fmt::Display for RejectReason {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match *self {
@@ -49,7 +49,7 @@ impl std::fmt::Debug for RejectReason {
 /// Reject.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Reject {
-    /// Why.
+    /// The reason for the rejection.
     pub reason: RejectReason,
     /// The target's counters.
     pub counters: Counters,

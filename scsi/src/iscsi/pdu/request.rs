@@ -1,4 +1,4 @@
-//! What an initiator sends.
+//! PDUs sent by an initiator.
 
 use super::frame::{Digests, Frame};
 use super::{
@@ -26,10 +26,10 @@ pub enum Request {
 }
 
 impl Request {
-    /// The value of this frame.
+    /// Parses a frame.
     ///
     /// # Errors
-    /// [`PduError`] when it is not an initiator's, or a field of it is invalid.
+    /// [`PduError`] if the frame is not an initiator PDU or has an invalid field.
     pub fn parse(frame: Frame) -> Result<Self, PduError> {
         Ok(match frame.opcode() {
             opcode::NOP_OUT => Self::NopOut(NopOut::parse(frame)),
@@ -43,7 +43,7 @@ impl Request {
         })
     }
 
-    /// Appends it as it travels.
+    /// Appends the PDU's wire encoding to `out`.
     pub fn emit(&self, digests: Digests, out: &mut Vec<u8>) {
         let frame = match self {
             Self::NopOut(pdu) => pdu.frame(),

@@ -1,4 +1,4 @@
-//! What a target sends.
+//! PDUs sent by a target.
 
 use super::frame::{Digests, Frame};
 use super::{
@@ -32,10 +32,10 @@ pub enum Response {
 }
 
 impl Response {
-    /// The value of this frame.
+    /// Parses a frame.
     ///
     /// # Errors
-    /// [`PduError`] when it is not a target's, or a field of it is invalid.
+    /// [`PduError`] if the frame is not a target PDU or has an invalid field.
     pub fn parse(frame: Frame) -> Result<Self, PduError> {
         Ok(match frame.opcode() {
             opcode::NOP_IN => Self::NopIn(NopIn::parse(frame)),
@@ -52,7 +52,7 @@ impl Response {
         })
     }
 
-    /// Appends it as it travels.
+    /// Appends the PDU's wire encoding to `out`.
     pub fn emit(&self, digests: Digests, out: &mut Vec<u8>) {
         let frame = match self {
             Self::NopIn(pdu) => pdu.frame(),
@@ -69,7 +69,7 @@ impl Response {
         frame.emit(digests, out);
     }
 
-    /// The target's counters, and whether its StatSN counts (it carries a status of its own).
+    /// Returns the target's counters, and whether the PDU carries a status and so advances StatSN.
     #[must_use]
     pub const fn counters(&self) -> (Counters, bool) {
         match self {

@@ -13,13 +13,13 @@ const UNDERFLOW: u8 = 0x02;
 const EXTENDED_CDB: u8 = 1;
 /// The part of a CDB that the header itself has room for.
 const HEADER_CDB_BYTES: usize = 16;
-/// The longest CDB there is (SPC-4 4.3.3).
+/// Maximum CDB length in bytes (SPC-4 4.3.3).
 const CDB_BYTES_MAX: usize = 260;
 
 /// The task attribute (SAM-5 8.9).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum TaskAttribute {
-    /// Not said: as SIMPLE.
+    /// Unspecified; treated as SIMPLE.
     #[default]
     Untagged,
     /// SIMPLE.
@@ -35,7 +35,7 @@ pub enum TaskAttribute {
 /// SCSI Command.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct ScsiCommand {
-    /// Not counted by CmdSN; to be taken at once.
+    /// Whether the PDU is delivered immediately, without advancing CmdSN.
     pub immediate: bool,
     /// No unsolicited Data-Out follows.
     pub is_final: bool,
@@ -49,7 +49,7 @@ pub struct ScsiCommand {
     pub lun: Lun,
     /// Initiator Task Tag.
     pub task_tag: u32,
-    /// How many bytes the initiator expects to move, both ways together at most.
+    /// Maximum total number of bytes that the initiator expects to transfer.
     pub expected_bytes: u32,
     /// CmdSN.
     pub cmd_sn: Serial,
@@ -131,8 +131,8 @@ impl ScsiCommand {
     }
 }
 
-/// The rest of a CDB out of the additional headers; empty where there is none. None when the list of
-/// headers breaks its own lengths, or asks for what is not supported (a bidirectional transfer).
+/// Extracts the CDB extension, which may be empty, from the additional headers. Returns `None` if
+/// the headers have inconsistent lengths or are unsupported (a bidirectional transfer).
 fn extended_cdb(mut additional: &[u8]) -> Option<&[u8]> {
     let mut beyond: &[u8] = &[];
     while let Some((head, rest)) = additional.split_first_chunk::<4>() {
@@ -151,15 +151,15 @@ fn extended_cdb(mut additional: &[u8]) -> Option<&[u8]> {
     Some(beyond)
 }
 
-/// The difference between what was expected to move and what the command would move (RFC 7143 11.4.5).
+/// The difference between the expected transfer length and the command's own (RFC 7143 11.4.5).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum Residual {
-    /// None.
+    /// The lengths match.
     #[default]
     None,
-    /// So many bytes were not moved.
+    /// Number of expected bytes that were not transferred.
     Underflow(u32),
-    /// So many bytes more would have been moved.
+    /// Number of bytes by which the command exceeded the expected length.
     Overflow(u32),
 }
 
@@ -203,7 +203,7 @@ pub struct ScsiResponse {
     pub status: u8,
     /// Sense data; empty when there is none.
     pub sense: Vec<u8>,
-    /// What was not, or would have been, moved.
+    /// The residual count.
     pub residual: Residual,
     /// How many Data-In or R2T PDUs were sent for the command.
     pub exp_data_sn: u32,
@@ -248,8 +248,8 @@ impl ScsiResponse {
     }
 }
 
-/// Sense data out of a data segment: its length in two bytes, the sense, then response data that is not
-/// used.
+/// Extracts the sense data from a data segment, which holds a two-byte length, the sense data, and
+/// unused response data.
 pub(super) fn sense_of(data: &[u8], opcode: u8) -> Result<Vec<u8>, PduError> {
     if data.is_empty() {
         return Ok(Vec::new());

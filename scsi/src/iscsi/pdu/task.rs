@@ -7,21 +7,21 @@ use crate::iscsi::serial::Serial;
 /// A task management function.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum TaskFunction {
-    /// One task of one's own.
+    /// Aborts one of this session's tasks.
     AbortTask,
-    /// All tasks of one's own on the logical unit.
+    /// Aborts all of this session's tasks on the logical unit.
     AbortTaskSet,
     /// Ends an auto contingent allegiance.
     ClearAca,
-    /// All tasks of everybody on the logical unit.
+    /// Aborts the tasks of all sessions on the logical unit.
     ClearTaskSet,
     /// Resets the logical unit.
     LogicalUnitReset,
     /// Resets all logical units.
     TargetWarmReset,
-    /// As a power cycle: all sessions end.
+    /// Resets the target like a power cycle, terminating all sessions.
     TargetColdReset,
-    /// A code that is not known here (TASK REASSIGN too, which belongs to higher error recovery levels).
+    /// Any other code, including TASK REASSIGN, which needs a higher error recovery level.
     Other(u8),
 }
 
@@ -56,21 +56,21 @@ impl TaskFunction {
 /// Task Management Function Request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct TaskRequest {
-    /// Not counted by CmdSN; to be taken at once.
+    /// Whether the PDU is delivered immediately, without advancing CmdSN.
     pub immediate: bool,
-    /// What to do.
+    /// The function to perform.
     pub function: TaskFunction,
     /// The logical unit; not meaningful for the target resets.
     pub lun: Lun,
     /// Initiator Task Tag of the request itself.
     pub task_tag: u32,
-    /// The task that is meant (ABORT TASK), else [`NO_TAG`](super::NO_TAG).
+    /// For ABORT TASK, the task to abort; otherwise [`NO_TAG`](super::NO_TAG).
     pub referenced_task_tag: u32,
     /// CmdSN.
     pub cmd_sn: Serial,
     /// ExpStatSN.
     pub exp_stat_sn: Serial,
-    /// CmdSN of the task that is meant (ABORT TASK).
+    /// For ABORT TASK, the CmdSN of the task to abort.
     pub ref_cmd_sn: Serial,
 }
 
@@ -102,26 +102,26 @@ impl TaskRequest {
     }
 }
 
-/// The target's answer to a task management request. Unknown codes are kept.
+/// The response code of a task management request. Unknown codes are preserved.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct TaskAnswer(pub u8);
 
 impl TaskAnswer {
-    /// Done.
+    /// The function completed.
     pub const COMPLETE: Self = Self(0);
     /// No such task.
     pub const NO_TASK: Self = Self(1);
     /// No such logical unit.
     pub const NO_LUN: Self = Self(2);
-    /// The function is not there.
+    /// The function is not supported.
     pub const NOT_SUPPORTED: Self = Self(5);
-    /// Not allowed.
+    /// The function is not authorised.
     pub const NOT_AUTHORISED: Self = Self(6);
-    /// Refused.
+    /// The function was rejected.
     pub const REJECTED: Self = Self(255);
 }
 
-/// As an operator reads it.
+/// Formats the response code for operators.
 impl std::fmt::Display for TaskAnswer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match *self {
@@ -145,7 +145,7 @@ impl std::fmt::Debug for TaskAnswer {
 /// Task Management Function Response.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct TaskResponse {
-    /// The answer.
+    /// The response code.
     pub answer: TaskAnswer,
     /// Initiator Task Tag of the request.
     pub task_tag: u32,

@@ -1,4 +1,4 @@
-//! Known bytes, and that every value comes back from its bytes.
+//! Test vectors and round-trip tests for PDUs.
 
 use super::*;
 use proptest::collection::vec;
@@ -172,7 +172,7 @@ fn a_flipped_bit_is_found_by_its_digest_and_nothing_follows() {
     })
     .emit(BOTH, &mut bytes);
     for at in 0..bytes.len() {
-        // Length fields may make the decoder wait for more, which a digest cannot help.
+        // A corrupt length may make the decoder wait for more data before it checks a digest.
         if (4..8).contains(&at) {
             continue;
         }

@@ -6,7 +6,7 @@ use crate::iscsi::serial::Serial;
 
 const CONTINUE: u8 = 0x40;
 
-/// The text goes on in the next PDU; such a PDU is not the final one.
+/// Returns whether the text continues in the next PDU, which is invalid in a final PDU.
 fn continues(frame: &Frame) -> Result<bool, PduError> {
     match frame.has_flag(CONTINUE) {
         true if frame.is_final() => Err(PduError::Field {
@@ -20,17 +20,17 @@ fn continues(frame: &Frame) -> Result<bool, PduError> {
 /// Text Request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct TextRequest {
-    /// Not counted by CmdSN; to be taken at once.
+    /// Whether the PDU is delivered immediately, without advancing CmdSN.
     pub immediate: bool,
     /// The initiator is ready to end the exchange.
     pub is_final: bool,
-    /// The text goes on in the next request.
+    /// Whether the text continues in the next request.
     pub more: bool,
-    /// As in the response that is answered.
+    /// The LUN from the previous response.
     pub lun: Lun,
     /// Initiator Task Tag.
     pub task_tag: u32,
-    /// [`NO_TAG`](super::NO_TAG) at the start, else as in the last response.
+    /// The tag from the previous response, or [`NO_TAG`](super::NO_TAG) in the first request.
     pub transfer_tag: u32,
     /// CmdSN.
     pub cmd_sn: Serial,
@@ -74,13 +74,13 @@ impl TextRequest {
 pub struct TextResponse {
     /// The exchange ends here.
     pub is_final: bool,
-    /// The text goes on in the next response.
+    /// Whether the text continues in the next response.
     pub more: bool,
-    /// To be repeated in the next request.
+    /// The LUN, which the next request must echo.
     pub lun: Lun,
     /// Initiator Task Tag.
     pub task_tag: u32,
-    /// To be repeated in the next request; [`NO_TAG`](super::NO_TAG) at the end.
+    /// The tag that the next request must echo, or [`NO_TAG`](super::NO_TAG) in the last response.
     pub transfer_tag: u32,
     /// The target's counters.
     pub counters: Counters,

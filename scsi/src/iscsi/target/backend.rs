@@ -8,19 +8,19 @@ use crate::wire::cdb::{Cdb, Command, PrOutAction};
 use crate::wire::sense::Sense;
 use crate::wire::status::Status;
 
-/// Where the blocks are, and the state that survives a power loss.
+/// Storage for the blocks and for the state that survives a power loss.
 pub trait Store: Media {
-    /// Keeps the state of the unit: when this returns it will be there after a crash of the machine.
+    /// Persists the unit's state, so that it survives a machine crash once this returns.
     ///
     /// # Errors
-    /// When it cannot; then the state before it is still there.
+    /// Fails if the state cannot be written. The previous state is then intact.
     fn keep(&mut self, image: &[u8]) -> Result<(), MediaError>;
 }
 
 /// PERSISTENT RESERVE OUT.
 const PERSISTENT_RESERVE_OUT: u8 = 0x5f;
 
-/// INTERNAL TARGET FAILURE (SPC-4 4.5.6): the state could not be kept.
+/// INTERNAL TARGET FAILURE (SPC-4 4.5.6): the state could not be persisted.
 const INTERNAL_FAILURE: Sense = Sense::new(0x04, 0x44, 0x00);
 
 /// A unit that serves commands.
@@ -34,7 +34,7 @@ pub struct Backend<S> {
 }
 
 impl<S: Store> Backend<S> {
-    /// A unit that has just come up: its power was off.
+    /// Creates a backend whose unit has just been powered on.
     pub fn new(mut unit: LogicalUnit, store: S, schedule: Schedule) -> Self {
         unit.power_cycle();
         Self {
@@ -46,17 +46,17 @@ impl<S: Store> Backend<S> {
         }
     }
 
-    /// What is behind it.
+    /// Returns the backing store.
     pub const fn store(&self) -> &S {
         &self.store
     }
 
-    /// Brings everything that was written onto the medium.
+    /// Flushes all writes to the medium.
     pub(super) fn sync(&mut self) -> Result<(), MediaError> {
         self.store.sync()
     }
 
-    /// What was scheduled for this command or function. After a hang everything hangs.
+    /// Returns the fault scheduled for this command or function. A hang affects all later ones too.
     pub(super) fn fault(&mut self, subject: &Subject) -> Option<Action> {
         if self.schedule.rules().is_empty() {
             return None;
@@ -70,12 +70,12 @@ impl<S: Store> Backend<S> {
         }
     }
 
-    /// Does nothing answer any more?
+    /// Returns whether the unit has stopped responding.
     pub(super) const fn is_hung(&self) -> bool {
         self.hung
     }
 
-    /// Performs a command whose data are there.
+    /// Executes a command whose data is complete.
     pub(super) fn execute(&mut self, nexus: &Nexus, cdb: &Cdb, data_out: &[u8]) -> Outcome {
         if self.quirks.contains(&Quirk::PreemptSpares) && self.spares(nexus, cdb, data_out) {
             return GOOD;
@@ -83,7 +83,7 @@ impl<S: Store> Backend<S> {
         self.kept(cdb, |unit, store| unit.execute(nexus, cdb, data_out, store))
     }
 
-    /// Does the holder preempt a registrant that does not hold?
+    /// Returns whether the command is a preemption of a non-holder by the holder.
     fn spares(&self, nexus: &Nexus, cdb: &Cdb, data_out: &[u8]) -> bool {
         let Ok(Command::PersistentReserveOut {
             action: PrOutAction::Preempt | PrOutAction::PreemptAndAbort,
@@ -102,7 +102,7 @@ impl<S: Store> Backend<S> {
             && victim.is_some_and(|victim| state.has_key(victim) && !state.is_held_by(victim))
     }
 
-    /// Performs a command that waited, now that its data are there. None: it was aborted.
+    /// Executes a queued command whose data has arrived. Returns `None` if it was aborted.
     pub(super) fn run(&mut self, tag: Tag, cdb: &Cdb, data_out: Vec<u8>) -> Option<Outcome> {
         let mut outcome = None;
         let kept = self.kept(cdb, |unit, store| {
@@ -113,7 +113,8 @@ impl<S: Store> Backend<S> {
         outcome.map(|_| kept)
     }
 
-    /// Performs, and keeps what it changed before it is answered. What cannot be kept is undone.
+    /// Runs `perform` and persists its changes before the response is sent. Rolls back if
+    /// persisting fails.
     fn kept(
         &mut self,
         cdb: &Cdb,

@@ -1,12 +1,12 @@
-//! A SCSI command: its data, its faults, its answer.
+//! Handles a SCSI command: data transfer, fault injection and response.
 //!
 //! ```text
-//!   data all there:  execute ──────────────────────────► answer
-//!   else:            accept ──► gather (R2T, Data-Out) ──► run ──► answer
-//!                       └── refused: answer at once, what still comes is dropped
+//!   data complete:  execute ─────────────────────────────────────► response
+//!   otherwise:      accept ──► gather (R2T, Data-Out) ──► run ───► response
+//!                      └── refused: respond at once, and discard later data
 //! ```
 //!
-//! A command is admitted when it arrives and may be aborted while its data come.
+//! A command is admitted on arrival, and may be aborted during its data transfer.
 
 use super::backend::Store;
 use super::portal::{LATER_MAX, Later, Work};
@@ -24,7 +24,7 @@ use crate::wire::cdb::{Cdb, Command};
 use crate::wire::sense::Sense;
 use crate::wire::status::Status;
 
-/// The longest parameter list that is taken: SPEC_I_PT with the names of all nexuses there may be.
+/// Maximum parameter list length, enough for SPEC_I_PT with the maximum number of nexuses.
 const LIST_BYTES_MAX: u32 = 64 * 1024;
 
 /// DATA PHASE ERROR (SPC-4 4.5.6): the data came out of order, or not as asked for.
@@ -40,29 +40,29 @@ const NO_SUCH_UNIT: Sense = Sense::new(0x05, 0x25, 0x00);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct OutOfOrder;
 
-/// How a command ended, and how much the initiator expected to move.
+/// A command's outcome and transfer lengths.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Answer {
     pub outcome: Outcome,
     /// Expected Data Transfer Length.
     expected: u32,
-    /// How many bytes the command takes.
+    /// Number of Data-Out bytes that the CDB requires.
     needed: u32,
-    /// Does data go to the initiator?
+    /// Whether data flows to the initiator.
     read: bool,
 }
 
-/// A command whose data are not all there.
+/// A command that is still receiving its data.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Gathering {
     pub tag: Tag,
     command: ScsiCommand,
     cdb: Cdb,
-    /// How many bytes the command takes, and how many of them come.
+    /// Number of bytes that the CDB requires. `wanted` is how many of them the initiator will send.
     needed: u32,
     wanted: u32,
     data: Vec<u8>,
-    /// What has come; beyond `wanted` it is counted and dropped.
+    /// Number of bytes received. Bytes beyond `wanted` are counted and discarded.
     came: u32,
     phase: Phase,
     r2t_sn: u32,
@@ -71,16 +71,16 @@ pub(super) struct Gathering {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
-    /// Data that nobody asked for, up to the first burst.
+    /// Receiving unsolicited data, up to the first burst length.
     Unsolicited,
-    /// Nothing was asked for.
+    /// No data has been requested.
     Idle,
-    /// An R2T is being answered, up to here.
+    /// Receiving the data for an R2T, up to offset `end`.
     Solicited { transfer_tag: u32, end: u32 },
 }
 
 impl Gathering {
-    /// Takes data, which must be the next in order.
+    /// Accepts a Data-Out PDU, which must be the next in sequence.
     pub(super) fn take(
         &mut self,
         pdu: &DataOut,
@@ -127,8 +127,8 @@ impl Gathering {
     }
 }
 
-/// Is it a COMPARE AND WRITE? One whose data are not what its CDB says is refused: half of it compares and half
-/// of it writes, and which half is which follows from the length.
+/// Returns whether the command is COMPARE AND WRITE. Its data length must match the CDB exactly,
+/// because the length separates the compare half from the write half.
 fn compares(cdb: &Cdb) -> bool {
     matches!(
         Command::parse(cdb.as_bytes()),
@@ -136,7 +136,8 @@ fn compares(cdb: &Cdb) -> bool {
     )
 }
 
-/// How many bytes of data a command takes. More than the unit takes counts as none: it refuses.
+/// Returns the number of Data-Out bytes that a command requires, or 0 for an oversized transfer,
+/// which the unit rejects.
 fn data_out_bytes(cdb: &Cdb) -> u32 {
     match Command::parse(cdb.as_bytes()) {
         Ok(Command::Write { range, .. }) if range.blocks() <= TRANSFER_BLOCKS_MAX => {
@@ -154,7 +155,7 @@ fn data_out_bytes(cdb: &Cdb) -> u32 {
 }
 
 impl Session {
-    /// Takes a command.
+    /// Handles a SCSI Command PDU.
     pub(super) fn command<S: Store>(
         &mut self,
         mut command: ScsiCommand,
@@ -235,7 +236,7 @@ impl Session {
         }
     }
 
-    /// Asks for more of a command's data, or performs it.
+    /// Requests more of a command's data, or executes the command if the data is complete.
     pub(super) fn go_on<S: Store>(
         &mut self,
         task_tag: u32,
@@ -276,7 +277,7 @@ impl Session {
         self.run(gathering, context)
     }
 
-    /// Ends a command whose data break the rules. What still comes for it is dropped.
+    /// Fails a command whose data transfer violates the protocol. Later data for it is discarded.
     pub(super) fn spoil<S: Store>(
         &mut self,
         task_tag: u32,
@@ -335,7 +336,7 @@ impl Session {
             ..
         } = gathering;
         let Some(action) = context.backend.fault(&Subject::of_cdb(&cdb)) else {
-            // Nothing is answered to what was aborted.
+            // An aborted command gets no response.
             return match context.backend.run(tag, &cdb, data) {
                 Some(outcome) => self.end(&command, needed, outcome, context),
                 None => Effect::None,
@@ -364,7 +365,7 @@ impl Session {
         })
     }
 
-    /// A command that takes effect late, and is never answered.
+    /// Schedules a command to take effect later, without a response.
     fn wait<S>(
         &mut self,
         command: &ScsiCommand,
@@ -378,7 +379,7 @@ impl Session {
         later(context, span, command.task_tag, Work::Run(tag, *cdb, data));
     }
 
-    /// A command that is never answered.
+    /// Records a command that will never get a response.
     fn never(&mut self, command: &ScsiCommand) -> Effect {
         if self.tasks.len() < TASKS_MAX {
             self.tasks.insert(command.task_tag, Task::Answering);
@@ -386,7 +387,7 @@ impl Session {
         Effect::None
     }
 
-    /// What a fault makes of a command.
+    /// Handles a command with an injected fault.
     fn with_fault<'a, S: Store>(
         &mut self,
         command: &ScsiCommand,
@@ -517,7 +518,7 @@ impl Session {
         self.send(&Response::Scsi(response), context);
     }
 
-    /// Sends data in segments and bursts as were agreed; says how many PDUs it took.
+    /// Sends data in the negotiated segment and burst sizes. Returns the number of PDUs.
     fn send_data<S>(
         &mut self,
         task_tag: u32,
@@ -560,7 +561,7 @@ impl Session {
     }
 }
 
-/// Puts work off. What does not fit is never done: its command is never answered.
+/// Defers work. If the queue is full, the work is dropped and its command gets no response.
 fn later<S>(context: &mut Context<'_, S>, span: std::time::Duration, task_tag: u32, work: Work) {
     if context.later.len() < LATER_MAX {
         context.later.push(Later {
@@ -581,7 +582,7 @@ fn answer(command: &ScsiCommand, needed: u32, outcome: Outcome) -> Answer {
     }
 }
 
-/// How much a lie is: what the initiator has room for, up to one transfer.
+/// Returns the length of a faked response: the initiator's buffer size, capped at one transfer.
 fn lie_bytes(cdb: &Cdb, expected: u32) -> usize {
     match Command::parse(cdb.as_bytes()) {
         Ok(Command::Write { .. } | Command::PersistentReserveOut { .. }) => 0,
@@ -605,8 +606,8 @@ const fn check(sense: Sense) -> Outcome {
     }
 }
 
-/// What a LUN answers behind which there is nothing (SPC-4 6.6.1, SAM-5 4.8): INQUIRY says so in its first byte,
-/// REPORT LUNS tells what there is, everything else is refused.
+/// Responds for a LUN that has no unit (SPC-4 6.6.1, SAM-5 4.8). A standard INQUIRY reports the
+/// absence in its first byte, and other commands are rejected.
 fn elsewhere(cdb: &Cdb) -> Outcome {
     const NOTHING_HERE: u8 = 0x7f;
     match Command::parse(cdb.as_bytes()) {

@@ -1,12 +1,12 @@
 //! Task management functions (RFC 7143 11.5, SAM-5 clause 7).
 //!
-//! | function | tasks | beyond |
+//! | function | aborted tasks | other effects |
 //! |---|---|---|
 //! | ABORT TASK | one of this session | |
 //! | ABORT TASK SET | all of this session | |
-//! | CLEAR TASK SET | all of all sessions | others learn of it (2F/00) |
-//! | LOGICAL UNIT RESET, TARGET WARM RESET | all of all sessions | SPC-2 reservation gone, 29/03 for everybody |
-//! | TARGET COLD RESET | all of all sessions | as above, and all sessions end |
+//! | CLEAR TASK SET | all | other nexuses get 2F/00 |
+//! | LOGICAL UNIT RESET, TARGET WARM RESET | all | SPC-2 reservation released; all get 29/03 |
+//! | TARGET COLD RESET | all | as above, and all sessions terminate |
 
 use super::backend::Store;
 use super::session::{Context, Effect, Session, Task};
@@ -15,7 +15,7 @@ use crate::iscsi::pdu::{Response, TaskAnswer, TaskFunction, TaskRequest, TaskRes
 use crate::reservation::ResetScope;
 
 impl Session {
-    /// Takes a task management function.
+    /// Handles a task management request.
     pub(super) fn function<S: Store>(
         &mut self,
         pdu: &TaskRequest,
@@ -104,7 +104,8 @@ impl Session {
         self.send(&Response::Task(response), context);
     }
 
-    /// What a fault makes of a reset. Faults that only a command can have make it fail.
+    /// Handles a reset with an injected fault. Faults that apply only to commands make the reset
+    /// fail.
     fn faulty_reset<S: Store>(
         &mut self,
         pdu: &TaskRequest,
@@ -145,7 +146,7 @@ impl Session {
     }
 }
 
-/// What the schedule of faults calls it.
+/// Returns the fault schedule's subject for a reset, or `None` for other functions.
 const fn reset_subject(function: TaskFunction) -> Option<Subject> {
     match function {
         TaskFunction::LogicalUnitReset => Some(Subject::Reset(ResetScope::Lun)),

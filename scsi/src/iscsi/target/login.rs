@@ -1,9 +1,11 @@
-//! The login as the target sees it (RFC 7143 section 6.3), pure: whom to let in, and how to talk.
+//! The target's side of the login (RFC 7143 section 6.3): access control and negotiation, as a pure
+//! state machine.
 //!
 //! Invariants:
-//! * nobody comes in who is not allowed, asks for another target, or must prove itself and has not;
-//! * stages only go forward; every key is answered once;
-//! * at most [`EXCHANGES_MAX`] requests, and text up to a bound, whatever arrives.
+//! * An initiator is refused if it is not allowed, names another target, or has not passed required
+//!   authentication.
+//! * Stages only advance, and every key gets one reply.
+//! * A login is limited to [`EXCHANGES_MAX`] requests and a bounded amount of text.
 
 use crate::iscsi::chap::{self, Algorithm};
 use crate::iscsi::keyring::Keyring;
@@ -16,29 +18,29 @@ use crate::iscsi::text::{Gather, NOT_UNDERSTOOD, Pairs, REJECT, number};
 /// How many requests one login may take.
 const EXCHANGES_MAX: u32 = 32;
 
-/// What a login is held against.
+/// The settings against which a login is validated.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rules<'a> {
     /// This target's name.
     pub target: &'a str,
-    /// Who may come in; nobody named: everybody.
+    /// The initiators that may log in. An empty list allows all.
     pub allowed: &'a [String],
-    /// Secrets; with an initiator's in it, initiators must prove themselves.
+    /// The CHAP secrets. Authentication is required if any initiator has one.
     pub keyring: &'a Keyring,
-    /// What is negotiated.
+    /// The preferred values for parameter negotiation.
     pub wishes: &'a Wishes,
 }
 
-/// Who came in, for what.
+/// The result of a successful login.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Admitted {
     /// The initiator's name.
     pub initiator: String,
-    /// Its port.
+    /// The ISID of the initiator port.
     pub isid: Isid,
-    /// Only to ask which targets there are.
+    /// Whether this is a discovery session.
     pub discovery: bool,
-    /// What was agreed.
+    /// The negotiated parameters.
     pub parameters: Parameters,
     /// The next CmdSN.
     pub exp_cmd_sn: Serial,
@@ -51,24 +53,24 @@ pub(super) struct Admitted {
 /// What to do with a request.
 #[derive(Debug)]
 pub(super) enum Verdict {
-    /// Send this; the login goes on.
+    /// Send this response and continue the login.
     Continue(LoginResponse),
-    /// Send this, and close.
+    /// Send this response and close the connection.
     Refuse(LoginResponse),
-    /// Send this once the session has its handle.
+    /// Send this response once the session has been assigned a TSIH.
     Admit(Box<Admitted>, LoginResponse),
 }
 
-/// Where an authentication stands.
+/// The authentication state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Chap {
-    /// Nothing was said yet.
+    /// No method has been negotiated yet.
     Unspoken,
     /// CHAP was chosen.
     Chosen,
     /// The challenge was sent.
     Challenged(Algorithm),
-    /// The initiator has proved itself, or need not.
+    /// The initiator has authenticated, or is not required to.
     Proven,
 }
 
@@ -80,9 +82,9 @@ pub(super) struct Login {
     chap: Chap,
     initiator: Option<String>,
     discovery: bool,
-    /// Was the portal group named?
+    /// Whether the portal group tag has been sent.
     introduced: bool,
-    /// Was our own segment length said?
+    /// Whether our MaxRecvDataSegmentLength has been sent.
     declared: bool,
     parameters: Parameters,
     gather: Gather,
@@ -108,7 +110,7 @@ impl Login {
         }
     }
 
-    /// Takes one request.
+    /// Handles one login request.
     pub(super) fn handle(&mut self, request: &LoginRequest, rules: &Rules<'_>) -> Verdict {
         self.exchanges += 1;
         let mut text = Pairs::new();
@@ -153,7 +155,7 @@ impl Login {
         }
     }
 
-    /// The stage to go to, if any; answers go into `text`.
+    /// Appends the replies to `text`, and returns the next stage, if any.
     fn step(
         &mut self,
         request: &LoginRequest,
@@ -206,7 +208,7 @@ impl Login {
         Ok(next)
     }
 
-    /// Who is it, and what for?
+    /// Validates the initiator name, session type and target name.
     fn introduce(&mut self, offer: &Pairs, rules: &Rules<'_>) -> Result<(), LoginStatus> {
         let initiator = offer
             .get("InitiatorName")
@@ -317,7 +319,8 @@ impl Login {
             .and_then(|id| u8::try_from(id).ok())
             .ok_or(LoginStatus::INITIATOR_ERROR)?;
         let challenge = chap::decode(challenge).ok_or(LoginStatus::INITIATOR_ERROR)?;
-        // Our own challenge back would be answered for whoever has another login open (RFC 7143 12.1.3).
+        // Replying to our own challenge would allow a reflection attack from a second login (RFC
+        // 7143 12.1.3).
         let Some(own) = rules
             .keyring
             .target
@@ -338,7 +341,7 @@ pub(super) fn refuse(request: &LoginRequest, status: LoginStatus) -> Verdict {
     Verdict::Refuse(refusal(request, status))
 }
 
-/// Sends a login on to another address (RFC 7143 11.13.5).
+/// Redirects a login to another address (RFC 7143 11.13.5).
 pub(super) fn redirect(request: &LoginRequest, address: &str) -> Verdict {
     let mut text = Pairs::new();
     text.push("TargetAddress", address);
@@ -363,8 +366,7 @@ fn refusal(request: &LoginRequest, status: LoginStatus) -> LoginResponse {
     }
 }
 
-/// The answer to a text request in full feature phase: which targets there are, and what may still be
-/// negotiated.
+/// Replies to a text request in full feature phase: target discovery and renegotiation.
 pub(super) fn answer_text(
     request: &Pairs,
     target: &str,

@@ -1,33 +1,33 @@
-//! The target: a [`crate::logical_unit`] over a file, for any initiator.
+//! The target: serves a file-backed [`crate::logical_unit`] to any initiator.
 //!
 //! ```text
-//!   sockets ── bytes ──► Target (pure) ──► connections ──► login, session ──► LogicalUnit ──► Store
-//!      ▲                    │                                                     (blocks, APTPL state)
-//!      └──── bytes ─────────┘   server: one thread, one poll; the file's I/O is done in it
+//!   sockets ─ bytes ─► Target (pure) ─► connections ─► login, session ─► LogicalUnit ─► Store
+//!      ▲                  │                                             (blocks, APTPL state)
+//!      └─── bytes ────────┘   server: one thread with one poll loop, which also does file I/O
 //! ```
 //!
-//! | file | what it decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `portal` | who is connected, whose session ends when (pure) |
-//! | `login` | whom to let in, and how to talk (pure) |
-//! | `session` | PDUs of the full feature phase; which commands, in which order (pure) |
-//! | `command` | a SCSI command's data, its answer (pure) |
+//! | `portal` | connections and session lifetimes (pure) |
+//! | `login` | access control and negotiation (pure) |
+//! | `session` | PDUs of the full feature phase; command ordering (pure) |
+//! | `command` | a SCSI command's data and response (pure) |
 //! | `function` | task management (pure) |
-//! | `backend` | the unit, its store, and the faults that are scheduled |
-//! | `quirks` | habits of real arrays, by name |
+//! | `backend` | the unit, its store, and scheduled faults |
+//! | `quirks` | named quirks of real arrays |
 //! | `store` | the file: blocks, and the state that survives a power loss |
-//! | `server` | sockets, the clock, the end |
+//! | `server` | sockets, the clock and shutdown |
 //!
 //! Invariants:
-//! * one nexus is one initiator name and ISID: a new login with both ends the old session
-//!   (RFC 7143 6.3.5), and registrations belong to the nexus, not to the session;
-//! * what a PERSISTENT RESERVE OUT with APTPL changed is on the disk before it is answered;
-//! * everything that grows is bounded: connections, sessions, tasks, data that is gathered, answers that
-//!   wait for a slow reader;
-//! * nothing that arrives makes it panic. Whoever breaks the protocol loses the connection and nothing else.
+//! * An initiator name and an ISID identify a nexus. A new login with the same pair terminates the
+//!   old session (RFC 7143 6.3.5). Registrations belong to the nexus, not to the session.
+//! * The changes of a PERSISTENT RESERVE OUT with APTPL are durable before the response is sent.
+//! * Connections, sessions, tasks, buffered write data and responses queued for a slow reader are
+//!   all bounded.
+//! * No input causes a panic. A protocol violation only costs the offender its connection.
 //!
-//! One thread does all of it: a command that waits for the file makes the others wait. That is what a small
-//! disk does, and it keeps the order of commands and of what is on the disk plain.
+//! The target is single-threaded, so a command that waits for the file blocks the others. A small
+//! disk does the same, and it keeps the ordering of commands and writes simple.
 
 mod backend;
 mod command;
@@ -53,5 +53,5 @@ const LUN: u16 = 0;
 /// The relative identifier of the one target port, and its portal group.
 const TARGET_PORT: u16 = 1;
 
-/// The longest data segment that is taken.
+/// The longest data segment that the target accepts.
 const RECEIVE_BYTES_MAX: u32 = 256 * 1024;

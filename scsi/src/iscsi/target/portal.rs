@@ -1,13 +1,15 @@
-//! Who is connected, and whose session ends when. Pure: bytes in, bytes out, time as an argument.
+//! Tracks connections and session lifetimes. Pure: consumes and produces bytes, and takes the time
+//! as an argument.
 //!
 //! ```text
-//!   accept ──► Login ──► Session ──► closing (what was said is still sent) ──► closed
-//!                 └── too slow, refused ──┘   └── broken protocol, stalled, replaced: at once
+//!   accept ──► Login ──► Session ──► closing (queued output is still sent) ──► closed
+//!                 └── too slow, refused ──┘   └── protocol error, stalled, replaced: at once
 //! ```
 //!
-//! The driver's part: [`Target::accept`] for a connection, [`Target::receive`] what came, [`Target::out`] and
-//! [`Target::sent`] for what goes, [`Target::closed`] when it is gone, [`Target::tick`] at
-//! [`Target::next_deadline`]; and after each of them look at [`Target::connections`].
+//! The driver calls [`Target::accept`] for a new connection, [`Target::receive`] for input,
+//! [`Target::out`] and [`Target::sent`] for output, [`Target::closed`] on disconnection, and
+//! [`Target::tick`] at [`Target::next_deadline`]. After each call it checks
+//! [`Target::connections`].
 
 use super::backend::{Backend, Store};
 use super::command::Answer;
@@ -25,48 +27,49 @@ use crate::wire::cdb::Cdb;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How many sessions there may be.
+/// Maximum number of sessions.
 pub const SESSIONS_MAX: usize = 64;
 
-/// How many connections there may be: every session, and as many that have not logged in yet.
+/// Maximum number of connections: one per session, plus the same number for logins in progress.
 pub const CONNECTIONS_MAX: usize = 2 * SESSIONS_MAX;
 
 /// How long a login may take.
 const LOGIN_BOUND: Duration = Duration::from_secs(10);
 
-/// After so much silence a client is asked whether it is there; after as much again it is not.
+/// Idle time after which a client is pinged. After a second such period it is disconnected.
 const SILENCE: Duration = Duration::from_secs(15);
 
-/// How long a client may take nothing of what is sent to it.
+/// How long a client may go without reading any queued output.
 const STALL_BOUND: Duration = Duration::from_secs(20);
 
-/// With so much unsent no more is taken from a client. One command can add its data to it.
+/// Amount of queued output at which the target stops reading from a client. One command's data may
+/// exceed it.
 const OUT_BYTES_MAX: usize = 256 * 1024;
 
-/// How many faults may be put off.
+/// Maximum number of work items deferred by faults.
 pub(super) const LATER_MAX: usize = 256;
 
-/// Login texts are bounded by the standard's default until something else is agreed.
+/// The standard's default data segment limit, which applies during login.
 const LOGIN_BYTES_MAX: usize = 8192;
 
-/// What a target is.
+/// A target's configuration.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Its name.
+    /// The target's iSCSI name.
     pub name: String,
-    /// Who may log in; nobody named: everybody.
+    /// The initiators that may log in. An empty list allows all.
     pub allowed: Vec<String>,
-    /// CHAP; with an initiator's secret in it, initiators must prove themselves.
+    /// The CHAP secrets. Authentication is required if any initiator has one.
     pub keyring: Keyring,
-    /// Does it prefer unsolicited data, digests?
+    /// Negotiation preferences, such as unsolicited data and digests.
     pub wishes: Wishes,
 }
 
-/// A connection.
+/// Identifies a connection.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ConnectionId(u64);
 
-/// Work that a fault put off.
+/// Work deferred by an injected fault.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Later {
     pub due: Duration,
@@ -77,9 +80,9 @@ pub(super) struct Later {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Work {
-    /// Send this answer.
+    /// Send this response.
     Answer(Answer),
-    /// Perform this; nobody is told.
+    /// Execute this command without sending a response.
     Run(Tag, Cdb, Vec<u8>),
 }
 
@@ -94,12 +97,12 @@ struct Connection {
     phase: Phase,
     decoder: Decoder,
     out: Vec<u8>,
-    /// Where clients reach us: this one's way first.
+    /// The target's addresses, starting with the one that this connection uses.
     portals: Vec<String>,
     since: Duration,
-    /// When something last came.
+    /// When data was last received.
     heard: Duration,
-    /// When something last went, or nothing was to go.
+    /// When data was last sent, or the output queue was last seen empty.
     moved: Duration,
     closing: bool,
     dropped: bool,
@@ -108,11 +111,11 @@ struct Connection {
 /// What the driver is to do with a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Interest {
-    /// Take what comes.
+    /// Whether to read from the connection.
     pub read: bool,
-    /// Send what is to go.
+    /// Whether there is output to send.
     pub write: bool,
-    /// Close it.
+    /// Whether to close the connection.
     pub close: bool,
 }
 
@@ -125,12 +128,12 @@ pub struct Target<S> {
     next_connection: u64,
     next_tsih: u16,
     later: Vec<Later>,
-    /// The address that the quirks of a port are about.
+    /// The address to which per-port quirks apply.
     first_address: String,
 }
 
 impl<S: Store> Target<S> {
-    /// A target nobody is connected to.
+    /// Creates a target with no connections.
     pub const fn new(settings: Settings, backend: Backend<S>) -> Self {
         Self {
             settings,
@@ -143,19 +146,19 @@ impl<S: Store> Target<S> {
         }
     }
 
-    /// Gives it habits of real arrays. `first_address` is the one that those of a single port are about.
+    /// Enables quirks of real arrays. Per-port quirks apply to `first_address`.
     pub fn set_quirks(&mut self, quirks: &[Quirk], first_address: String) {
         self.backend.quirks = quirks.to_vec();
         self.first_address = first_address;
     }
 
-    /// What it serves.
+    /// Returns the backend.
     pub const fn backend(&self) -> &Backend<S> {
         &self.backend
     }
 
-    /// A client has connected, to the first of these addresses of ours. `challenge` is random. None: there is
-    /// no room.
+    /// Accepts a client that has connected to the first address in `portals`. `challenge` must be
+    /// random. Returns `None` at the connection limit.
     pub fn accept(
         &mut self,
         now: Duration,
@@ -182,7 +185,7 @@ impl<S: Store> Target<S> {
         Some(id)
     }
 
-    /// What is to be done with each connection.
+    /// Returns the I/O that each connection needs.
     pub fn connections(&self) -> impl Iterator<Item = (ConnectionId, Interest)> {
         self.connections.iter().map(|(&id, connection)| {
             let write = !connection.out.is_empty() && !connection.dropped;
@@ -195,7 +198,7 @@ impl<S: Store> Target<S> {
         })
     }
 
-    /// What is to be sent.
+    /// Returns the connection's queued output.
     #[must_use]
     pub fn out(&self, id: ConnectionId) -> &[u8] {
         self.connections
@@ -203,12 +206,12 @@ impl<S: Store> Target<S> {
             .map_or(&[], |connection| &connection.out)
     }
 
-    /// So much of it was.
+    /// Records that the first `bytes` bytes of the queued output were sent.
     pub fn sent(&mut self, now: Duration, id: ConnectionId, bytes: usize) {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.out.drain(..bytes.min(connection.out.len()));
             connection.moved = now;
-            // A large answer is not kept as room for small ones.
+            // Free the buffer after a large response.
             if connection.out.is_empty() && connection.out.capacity() > OUT_BYTES_MAX {
                 connection.out = Vec::new();
             }
@@ -216,7 +219,7 @@ impl<S: Store> Target<S> {
         self.pump(now, id);
     }
 
-    /// The connection is gone. Its nexus is lost, if it had one.
+    /// Removes a closed connection, and reports the loss of its nexus, if any, to the unit.
     pub fn closed(&mut self, id: ConnectionId) {
         if let Some(Connection {
             phase: Phase::Session(session),
@@ -228,7 +231,7 @@ impl<S: Store> Target<S> {
         }
     }
 
-    /// Takes what came.
+    /// Handles received bytes.
     pub fn receive(&mut self, now: Duration, id: ConnectionId, bytes: &[u8]) {
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
@@ -244,7 +247,7 @@ impl<S: Store> Target<S> {
         self.pump(now, id);
     }
 
-    /// Takes frames while there is room for answers.
+    /// Handles frames while the output queue has room.
     fn pump(&mut self, now: Duration, id: ConnectionId) {
         while let Some(connection) = self.connections.get_mut(&id) {
             if connection.closing || connection.out.len() >= OUT_BYTES_MAX {
@@ -253,7 +256,8 @@ impl<S: Store> Target<S> {
             match connection.decoder.next_frame() {
                 Ok(Some(frame)) => self.frame(now, id, frame),
                 Ok(None) => return,
-                // Where the next PDU begins is not known; with error recovery level 0 the session ends.
+                // Where the next PDU begins is not known; with error recovery level 0 the session
+                // ends.
                 Err(_) => self.end(id, Effect::Drop),
             }
         }
@@ -316,7 +320,7 @@ impl<S: Store> Target<S> {
         self.end(id, effect);
     }
 
-    /// Carries out what a login came to.
+    /// Applies the verdict on a login request.
     fn logged_in(&mut self, id: ConnectionId, tsih: u16, verdict: Verdict) {
         match verdict {
             Verdict::Continue(response) => self.send(id, &response),
@@ -343,14 +347,15 @@ impl<S: Store> Target<S> {
         }
     }
 
-    /// Ends the session that a new one replaces (RFC 7143 6.3.5), and finds room. Gives the new handle.
+    /// Terminates any session that the new one replaces (RFC 7143 6.3.5), and checks the session
+    /// limit. Returns the new TSIH.
     fn admit(
         &mut self,
         id: ConnectionId,
         tsih: u16,
         admitted: &Admitted,
     ) -> Result<u16, LoginStatus> {
-        // A handle asks to join a session: each has one connection.
+        // A nonzero TSIH asks to join a session, but sessions have only one connection.
         if tsih != 0 {
             return Err(LoginStatus::TOO_MANY_CONNECTIONS);
         }
@@ -385,7 +390,8 @@ impl<S: Store> Target<S> {
             })
     }
 
-    /// Ends a session at once: its nexus is lost now, its connection closes when the driver comes to it.
+    /// Terminates a session. The nexus is lost immediately, and the driver closes the connection
+    /// later.
     fn lose(&mut self, id: ConnectionId) {
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
@@ -422,7 +428,7 @@ impl<S: Store> Target<S> {
         }
     }
 
-    /// Carries out what a PDU does beyond its session.
+    /// Applies a PDU's effects outside its own session.
     fn end(&mut self, id: ConnectionId, effect: Effect) {
         match effect {
             Effect::None => {}
@@ -443,10 +449,10 @@ impl<S: Store> Target<S> {
         }
     }
 
-    /// The end: every nexus is lost, and what was written is brought onto the medium.
+    /// Shuts down: drops every nexus and flushes all writes to the medium.
     ///
     /// # Errors
-    /// When the medium cannot.
+    /// Fails if the flush fails.
     pub fn stop(&mut self) -> Result<(), MediaError> {
         let ids: Vec<ConnectionId> = self.connections.keys().copied().collect();
         for id in ids {
@@ -455,7 +461,7 @@ impl<S: Store> Target<S> {
         self.backend.sync()
     }
 
-    /// When something is to be done though nothing comes.
+    /// Returns when the next timer expires.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Duration> {
         let of_connections = self.connections.values().map(|connection| {
@@ -474,7 +480,7 @@ impl<S: Store> Target<S> {
             .min()
     }
 
-    /// Does what is due.
+    /// Runs deferred work that is due, and checks timeouts.
     pub fn tick(&mut self, now: Duration) {
         while let Some(at) = self.later.iter().position(|later| later.due <= now) {
             let later = self.later.remove(at);
@@ -518,7 +524,7 @@ impl<S: Store> Target<S> {
         }
     }
 
-    /// How long nothing need be heard from a client.
+    /// Returns how long a client may be idle.
     fn silence(&self) -> Duration {
         if self.ends_silent() {
             quirks::SILENCE
@@ -531,7 +537,7 @@ impl<S: Store> Target<S> {
         self.backend.quirks.contains(&Quirk::EndsSilent)
     }
 
-    /// Asks a silent client, gives up one that is too slow.
+    /// Pings an idle client, and disconnects one that has timed out.
     fn look(&mut self, now: Duration, id: ConnectionId) {
         let (silence, ends_silent) = (self.silence(), self.ends_silent());
         let Self {
@@ -550,7 +556,7 @@ impl<S: Store> Target<S> {
                 Phase::Login(_) => now >= connection.since + LOGIN_BOUND,
                 Phase::Session(_) if ends_silent => now >= connection.heard + silence,
                 Phase::Session(session) if now >= connection.heard + silence => {
-                    // The next look is as far away again.
+                    // Restart the idle timer.
                     connection.heard = now;
                     if connection.out.is_empty() {
                         connection.moved = now;
@@ -575,7 +581,7 @@ impl<S: Store> Target<S> {
 }
 
 impl Settings {
-    /// What this target asks for: data as early as an initiator may send them, and in large pieces.
+    /// Returns this target's preferences: data as early as allowed, in large segments.
     #[must_use]
     pub const fn wishes() -> Wishes {
         Wishes {

@@ -1,35 +1,37 @@
-//! Habits of real arrays around the logical unit: how they let initiators in, and what one of their ports answers.
+//! Quirks of real arrays outside the logical unit: login handling and per-port behaviour.
 //!
-//! How a unit itself differs from the standards is [`crate::logical_unit::Behaviour`]. "The first address" is the first
-//! that the server listens on.
+//! For deviations of the unit itself, see [`crate::logical_unit::Behaviour`]. "The first address"
+//! is the first one that the server listens on.
 
 use std::fmt;
 use std::time::Duration;
 
-/// After so much silence [`Quirk::EndsSilent`] ends a session.
+/// Idle time after which [`Quirk::EndsSilent`] terminates a session.
 pub(super) const SILENCE: Duration = Duration::from_secs(5);
 
-/// A habit of some array.
+/// A quirk of a real array.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[non_exhaustive]
 pub enum Quirk {
-    /// A login at the first address is sent on to the last (clustered arrays, at every login).
+    /// A login at the first address is redirected to the last, as clustered arrays do on every
+    /// login.
     Redirects,
-    /// CHAP_A is understood only as the single `5` (LIO before Linux 5.4, and the NAS devices that have it).
+    /// Only `CHAP_A=5` is accepted (LIO before Linux 5.4, and NAS devices based on it).
     OneAlgorithm,
-    /// A session that nothing is heard from for 5 s ends (FreeBSD, TrueNAS).
+    /// A session is terminated after 5 s without traffic (FreeBSD, TrueNAS).
     EndsSilent,
-    /// The first address leads to a port in standby: 02/04/0B to all that needs the medium or reservations (ALUA).
+    /// The first address is a standby port (ALUA), where medium and reservation commands fail with
+    /// 02/04/0B.
     Standby,
-    /// One registration for an initiator, through whichever of its ports it came (3PAR, CLARiiON).
+    /// All ports of an initiator share one registration (3PAR, CLARiiON).
     OneRegistration,
-    /// PREEMPT of a registrant that does not hold, sent by the holder, is GOOD and removes nobody (Linux's NVMe target
-    /// from 6.13 on, until it was mended).
+    /// The holder's PREEMPT of a non-holder returns GOOD but removes no registration (Linux's NVMe
+    /// target, from 6.13 until it was fixed).
     PreemptSpares,
 }
 
 impl Quirk {
-    /// All of them.
+    /// All quirks.
     pub const ALL: &[Self] = &[
         Self::Redirects,
         Self::OneAlgorithm,
@@ -65,13 +67,13 @@ impl fmt::Display for Quirk {
     }
 }
 
-/// Does this login request offer CHAP algorithms otherwise than as the single `5`?
+/// Returns whether a login request offers a `CHAP_A` value other than `5`.
 pub(super) fn offers_a_list(text: &[u8]) -> bool {
     text.split(|byte| *byte == 0)
         .any(|pair| pair.starts_with(b"CHAP_A=") && pair != b"CHAP_A=5")
 }
 
-/// Does a port in standby perform the command with this operation code (SPC-4 5.15.2.4.4)?
+/// Returns whether a standby port executes this operation code (SPC-4 5.15.2.4.4).
 pub(super) const fn passes_standby(operation_code: u8) -> bool {
     // REQUEST SENSE, INQUIRY, REPORT LUNS, and MAINTENANCE IN, which reports the groups of ports.
     matches!(operation_code, 0x03 | 0x12 | 0xa0 | 0xa3)

@@ -1,4 +1,4 @@
-//! Sockets, the clock, the end: one thread, one poll.
+//! The target's driver: sockets, clock and shutdown, in a single-threaded poll loop.
 
 #![expect(
     clippy::disallowed_methods,
@@ -17,24 +17,24 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::{Duration, Instant};
 
-/// How much one read takes.
+/// Size of the read buffer.
 const READ_BYTES: usize = 128 * 1024;
 
-/// How many connections are taken before those that are there have their turn.
+/// Maximum number of connections accepted before existing ones are served again.
 const ACCEPTS_MAX: usize = 16;
 
-/// Why a target stopped that was not asked to.
+/// Why the server failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// It cannot listen there.
+    /// The server cannot listen on an address.
     #[error("cannot listen on {address}: {why}")]
     Listen {
-        /// Where.
+        /// The listen address.
         address: SocketAddr,
-        /// The system's words.
+        /// The OS error.
         why: io::Error,
     },
-    /// The system failed it.
+    /// A system call failed.
     #[error("{0}")]
     System(#[from] io::Error),
 }
@@ -44,7 +44,7 @@ pub enum ServeError {
 pub struct Server<S> {
     target: Target<S>,
     listeners: Vec<TcpListener>,
-    /// Where they listen.
+    /// The listeners' local addresses.
     addresses: Vec<SocketAddr>,
     streams: BTreeMap<ConnectionId, TcpStream>,
     start: Instant,
@@ -82,7 +82,7 @@ impl<S: Store> Server<S> {
         })
     }
 
-    /// Gives the target habits of real arrays.
+    /// Enables quirks of real arrays.
     #[must_use]
     pub fn with_quirks(mut self, quirks: &[Quirk]) -> Self {
         let first = self.addresses.first().map(SocketAddr::to_string);
@@ -90,13 +90,13 @@ impl<S: Store> Server<S> {
         self
     }
 
-    /// Where it listens.
+    /// Returns the addresses that the server listens on.
     #[must_use]
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
     }
 
-    /// Serves until `stop` becomes readable; then everything that was written is brought onto the disk.
+    /// Serves until `stop` becomes readable, then flushes all writes to disk.
     ///
     /// # Errors
     /// [`ServeError::System`].
@@ -111,7 +111,7 @@ impl<S: Store> Server<S> {
         self.start.elapsed()
     }
 
-    /// Waits for something and does it. True: it is time to stop.
+    /// Waits for events and handles them. Returns `true` if the server should stop.
     fn turn(&mut self, stop: BorrowedFd<'_>) -> Result<bool, ServeError> {
         let (interests, events) = {
             let interests: Vec<(ConnectionId, Interest)> = self.target.connections().collect();
@@ -169,7 +169,8 @@ impl<S: Store> Server<S> {
 
     fn accept(&mut self, listener: usize) {
         for _ in 0..ACCEPTS_MAX {
-            // An error is this connection's (gone already) or passes (no descriptors).
+            // An error is either specific to this connection (already closed) or transient (out of
+            // descriptors).
             let Ok((stream, _)) = self.listeners[listener].accept() else {
                 return;
             };
@@ -182,15 +183,15 @@ impl<S: Store> Server<S> {
             };
             let now = self.now();
             let portals = self.portals(address);
-            // Without room the stream closes here.
+            // At the connection limit, the stream is dropped and so closed.
             if let Some(id) = self.target.accept(now, portals, challenge) {
                 self.streams.insert(id, stream);
             }
         }
     }
 
-    /// What a client that came in at this address is told of where we are. An address that stands for all of
-    /// this host's is known only by who came in through it.
+    /// Returns the addresses to advertise to a client that connected to `reached`. Wildcard
+    /// addresses are omitted, since they resolve only for a client that connects through them.
     fn portals(&self, reached: SocketAddr) -> Vec<String> {
         let others = self.addresses.iter().copied();
         let others = others.filter(|other| *other != reached && !other.ip().is_unspecified());
@@ -239,7 +240,7 @@ impl<S: Store> Server<S> {
         self.target.closed(id);
     }
 
-    /// Sends what there is to send to anybody, and closes what is to be closed.
+    /// Sends all queued output, and closes finished connections.
     fn settle(&mut self) {
         let interests: Vec<(ConnectionId, Interest)> = self.target.connections().collect();
         for (id, interest) in interests {
@@ -250,7 +251,7 @@ impl<S: Store> Server<S> {
                 self.gone(id);
             }
         }
-        // What a write finished may be closed now.
+        // The writes above may have drained a closing connection.
         let closing: Vec<ConnectionId> = self
             .target
             .connections()

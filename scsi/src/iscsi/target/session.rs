@@ -1,9 +1,10 @@
-//! A session in full feature phase, pure: which PDUs, in which order, with which counters.
+//! A session in full feature phase, as a pure state machine: PDU dispatch, ordering and counters.
 //!
 //! Invariants:
-//! * commands are taken in the order of CmdSN; one out of its turn is not there (RFC 7143 4.2.2.1);
-//! * at most [`TASKS_MAX`] tasks; their data are taken in order, within what was asked for;
-//! * MaxCmdSN never goes back.
+//! * Commands are accepted in CmdSN order. An out-of-order command is ignored (RFC 7143 4.2.2.1).
+//! * There are at most [`TASKS_MAX`] tasks. Their data is accepted only in order and within the
+//!   requested length.
+//! * MaxCmdSN never decreases.
 
 use super::backend::{Backend, Store};
 use super::command::{Answer, Gathering};
@@ -21,28 +22,28 @@ use crate::wire::transport_id::TransportId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How many commands a session may have under way.
+/// Maximum number of outstanding commands per session.
 pub(super) const TASKS_MAX: usize = 32;
 
-/// What a session works with.
+/// The target's state that a session needs to handle a PDU.
 pub(super) struct Context<'a, S> {
     pub now: Duration,
     pub id: ConnectionId,
     pub settings: &'a Settings,
     pub backend: &'a mut Backend<S>,
     pub later: &'a mut Vec<Later>,
-    /// Where clients reach us: this one's way first.
+    /// The target's addresses, starting with the one that this connection uses.
     pub portals: &'a [String],
-    /// What is sent to the client.
+    /// The connection's output queue.
     pub out: &'a mut Vec<u8>,
 }
 
-/// What a PDU does beyond its session.
+/// A PDU's effect outside its own session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Effect {
-    /// Nothing.
+    /// No effect.
     None,
-    /// This session ends when everything was sent.
+    /// The session closes once its output has been sent.
     Close,
     /// This session ends at once.
     Drop,
@@ -52,25 +53,25 @@ pub(super) enum Effect {
     AllEnd,
 }
 
-/// A command under way.
+/// An outstanding command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Task {
-    /// Its data are not all there.
+    /// The command is still receiving data.
     Gathering(Gathering),
-    /// It waits in the unit (a fault makes it late).
+    /// The command is queued in the unit, delayed by an injected fault.
     Waiting(Tag),
-    /// Its answer waits, or never comes (a fault).
+    /// An injected fault delays or withholds the response.
     Answering,
 }
 
 /// A session.
 #[derive(Debug)]
 pub(super) struct Session {
-    /// Who it is to the unit.
+    /// The nexus that the unit sees.
     pub nexus: Nexus,
-    /// Who came in: another session of this port ends this one.
+    /// The initiator port. Another login from this port replaces the session.
     pub port: Nexus,
-    /// Its target port performs no command that needs the medium.
+    /// Whether the target port is in standby, and so rejects medium access.
     pub in_standby: bool,
     discovery: bool,
     pub parameters: Parameters,
@@ -81,7 +82,7 @@ pub(super) struct Session {
     pub next_transfer_tag: u32,
     text: Gather,
     connection: u16,
-    /// A ping that was not answered.
+    /// Whether a ping is outstanding.
     ping: bool,
 }
 
@@ -104,26 +105,26 @@ impl Session {
         }
     }
 
-    /// Every session of its initiator is one nexus to the unit.
+    /// Makes all sessions of this initiator appear to the unit as one nexus.
     pub(super) fn share_registration(&mut self) {
         if let TransportId::Iscsi { isid, .. } = &mut self.nexus.initiator {
             *isid = Some([0; 6]);
         }
     }
 
-    /// Has it a nexus to the unit? A discovery session has none.
+    /// Returns whether the session has a nexus to the unit. A discovery session has none.
     pub(super) const fn has_nexus(&self) -> bool {
         !self.discovery
     }
 
-    /// The counters of a PDU that carries a status of its own.
+    /// Returns the counters for a PDU that carries a status, and advances StatSN.
     pub(super) fn status_counters(&mut self) -> Counters {
         let counters = self.counters();
         self.stat_sn = self.stat_sn.next();
         counters
     }
 
-    /// The counters of a PDU that carries none.
+    /// Returns the counters for a PDU without a status.
     pub(super) fn counters(&mut self) -> Counters {
         let room = u32::try_from(TASKS_MAX.saturating_sub(self.tasks.len())).unwrap_or(0);
         let max = self.exp_cmd_sn.plus(room).plus(u32::MAX);
@@ -141,7 +142,8 @@ impl Session {
         response.emit(self.parameters.digests, context.out);
     }
 
-    /// Is the command the next in its order? Then it is counted.
+    /// Returns whether the command is immediate or next in order. In the latter case, advances
+    /// ExpCmdSN.
     fn is_next(&mut self, immediate: bool, cmd_sn: Serial) -> bool {
         if immediate {
             return true;
@@ -153,7 +155,7 @@ impl Session {
         next
     }
 
-    /// Takes one PDU.
+    /// Handles one PDU.
     pub(super) fn handle<S: Store>(
         &mut self,
         request: Request,
@@ -201,7 +203,7 @@ impl Session {
         }
     }
 
-    /// Refuses a PDU; the session goes on.
+    /// Rejects a PDU without closing the session.
     pub(super) fn reject<S>(
         &mut self,
         reason: RejectReason,
@@ -219,7 +221,7 @@ impl Session {
 
     fn data_out<S: Store>(&mut self, pdu: &DataOut, context: &mut Context<'_, S>) -> Effect {
         let Some(Task::Gathering(gathering)) = self.tasks.get_mut(&pdu.task_tag) else {
-            // Of a task that has ended meanwhile: refused, aborted.
+            // The task has already been refused or aborted.
             return Effect::None;
         };
         if gathering.take(pdu, &self.parameters).is_err() {
@@ -249,7 +251,7 @@ impl Session {
         Effect::None
     }
 
-    /// Asks whether anybody is there. False: the last time nobody was.
+    /// Pings the client. Returns `false` if the previous ping is still unanswered.
     pub(super) fn ping<S>(&mut self, context: &mut Context<'_, S>) -> bool {
         if self.ping {
             return false;
@@ -267,7 +269,7 @@ impl Session {
         true
     }
 
-    /// Something was heard: the client is there.
+    /// Clears the outstanding ping, since any traffic shows that the client is alive.
     pub(super) const fn heard(&mut self) {
         self.ping = false;
     }
@@ -294,7 +296,7 @@ impl Session {
             more: false,
             lun: pdu.lun,
             task_tag: pdu.task_tag,
-            // An exchange that goes on is recognised by its tag; there is only one at a time.
+            // The tag identifies a continuing exchange, of which there is only one at a time.
             transfer_tag: if whole && pdu.is_final { NO_TAG } else { 1 },
             counters: self.status_counters(),
             text,
@@ -325,7 +327,7 @@ impl Session {
         }
     }
 
-    /// The answer to a task that waited for it; none if it was aborted meanwhile.
+    /// Sends a delayed response, unless its task has been aborted.
     pub(super) fn late<S: Store>(
         &mut self,
         task_tag: u32,
@@ -338,7 +340,7 @@ impl Session {
     }
 }
 
-/// The nexus of who came in.
+/// Returns the nexus of a logged-in initiator.
 pub(super) fn nexus_of(admitted: &Admitted) -> Nexus {
     let initiator = TransportId::Iscsi {
         name: admitted.initiator.clone(),

@@ -1,8 +1,8 @@
-//! The file: blocks in `FILE`, the state that survives a power loss in `FILE.aptpl`.
+//! File storage: blocks in `FILE`, and the state that survives a power loss in `FILE.aptpl`.
 //!
-//! Crash argument: a new state is written to `FILE.aptpl.new` and synchronised, then renamed over the old one,
-//! then the directory is synchronised. Killed before the rename, the old state stands; after it, the new one
-//! does; and a command is answered only after all three.
+//! Crash safety: a new state is written to `FILE.aptpl.new` and synced, then renamed over the old
+//! one, and then the directory is synced. A crash before the rename leaves the old state, and one
+//! after it leaves the new state. The response is sent only after all three steps.
 
 use super::backend::Store;
 use crate::logical_unit::{
@@ -17,50 +17,50 @@ use std::path::{Path, PathBuf};
 /// Why a file cannot be served.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The system says so.
+    /// An I/O operation failed.
     #[error("{path}: {why}")]
     Io {
-        /// Which file.
+        /// The file's path.
         path: String,
-        /// The system's words.
+        /// The OS error.
         why: io::Error,
     },
-    /// Another process serves it.
+    /// Another process is serving the file.
     #[error("{path}: another process serves it")]
     InUse {
-        /// Which file.
+        /// The file's path.
         path: String,
     },
-    /// It has another size.
+    /// The file's size differs from the requested size.
     #[error("{path} has {is} bytes, not {asked}; leave --size out, or name another file")]
     Size {
-        /// Which file.
+        /// The file's path.
         path: String,
-        /// Its size.
+        /// The actual size in bytes.
         is: u64,
-        /// What was asked for.
+        /// The requested size in bytes.
         asked: u64,
     },
-    /// Neither is it there nor was a size given, or the size is none.
+    /// The size is missing or invalid.
     #[error("{path}: a size is wanted, a multiple of {BLOCK_BYTES} bytes")]
     NoSize {
-        /// Which file.
+        /// The file's path.
         path: String,
     },
-    /// The state beside it is damaged.
+    /// The state file is corrupt.
     #[error("{path}: {why}; restore it, or remove it: then all registrations are gone")]
     State {
-        /// Which file.
+        /// The state file's path.
         path: String,
-        /// What is wrong.
+        /// The decoding error.
         why: ImageError,
     },
-    /// The state beside it belongs to a unit that was made otherwise.
+    /// The state file belongs to a unit with a different configuration.
     #[error(
         "{path} was kept by a unit of another size, behaviour or serial number; remove it: then all registrations are gone"
     )]
     OtherUnit {
-        /// Which file.
+        /// The state file's path.
         path: String,
     },
 }
@@ -73,7 +73,8 @@ pub struct FileStore {
 }
 
 impl FileStore {
-    /// Opens the file for this process alone; makes it when it is not there, sparse, if a size is given.
+    /// Opens and exclusively locks the file. If `size` is given, a missing file is created as a
+    /// sparse file.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -98,7 +99,7 @@ impl FileStore {
         let is = file.metadata().map_err(io)?.len();
         match (is, size) {
             (0, Some(asked)) if is_size(asked) => {
-                // Of a file that a power cut takes away nothing that is written into it would be left.
+                // Make the new file durable, or a power cut could lose it with all later writes.
                 let made = file.set_len(asked).and_then(|()| file.sync_all());
                 made.and_then(|()| sync_folder_of(path)).map_err(io)?;
             }
@@ -124,7 +125,7 @@ impl FileStore {
         })
     }
 
-    /// How many blocks it has.
+    /// Returns the number of blocks.
     ///
     /// # Errors
     /// [`StoreError::Io`].
@@ -134,10 +135,10 @@ impl FileStore {
         Ok(bytes / u64::from(BLOCK_BYTES))
     }
 
-    /// The unit that is kept beside it, or a new one.
+    /// Loads the unit from the state file, or creates a new unit if there is none.
     ///
     /// # Errors
-    /// [`StoreError`] for a state that is damaged, or another unit's.
+    /// [`StoreError`] if the state is corrupt or belongs to another unit.
     pub fn unit(&self, config: Config) -> Result<LogicalUnit, StoreError> {
         let io = |why| io_error(&self.state, why);
         let file = match File::open(&self.state) {
@@ -175,7 +176,7 @@ impl FileStore {
     }
 }
 
-/// Waits until the disk has the name of this file.
+/// Makes the file's directory entry durable.
 fn sync_folder_of(path: &Path) -> io::Result<()> {
     let folder = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,

@@ -1,4 +1,4 @@
-//! The `IOC_PR_*` calls themselves.
+//! The raw `IOC_PR_*` ioctls.
 
 #![expect(unsafe_code, reason = "ioctl IOC_PR_*")]
 
@@ -20,8 +20,8 @@ nix::ioctl_write_ptr!(pr_clear, PR_TYPE, 205, PrClear);
 nix::ioctl_readwrite!(pr_read_keys, PR_TYPE, 206, PrReadKeys);
 nix::ioctl_read!(pr_read_reservation, PR_TYPE, 207, PrReadReservation);
 
-/// A block node: opened for reading at once, for writing only when a change is asked for and the process
-/// is not privileged enough to do it without.
+/// A block device node, opened read-only. It is also opened for writing on the first change if the
+/// process lacks CAP_SYS_ADMIN.
 #[derive(Debug)]
 pub(in crate::linux) struct BlockNode {
     read: File,
@@ -31,7 +31,7 @@ pub(in crate::linux) struct BlockNode {
 }
 
 impl BlockNode {
-    /// This node, already opened for reading.
+    /// Wraps a node that is already open for reading.
     pub(in crate::linux) fn new(read: File, path: String, has_sys_admin: bool) -> Self {
         Self {
             read,
@@ -41,7 +41,7 @@ impl BlockNode {
         }
     }
 
-    /// What a change goes through.
+    /// Returns the file to use for ioctls that change reservations.
     fn for_change(&mut self) -> Result<&File, Errno> {
         if !self.needs_write_open {
             return Ok(&self.read);
@@ -52,8 +52,8 @@ impl BlockNode {
                 .write(true)
                 .open(&self.path)
                 .map_err(|error| errno_of(&error))?;
-            // The node is not locked: reservations are no part of what udev looks at, and while somebody had the lock
-            // udev would pass this disk over.
+            // Do not lock the node: udev ignores reservations, and would skip the disk while the
+            // lock is held.
             self.write = Some(file);
         }
         self.write.as_ref().ok_or(Errno::EBADF)
@@ -67,26 +67,26 @@ fn errno_of(error: &io::Error) -> Errno {
 impl Calls for BlockNode {
     fn register(&mut self, argument: &PrRegistration) -> Result<i32, Errno> {
         let fd = self.for_change()?.as_raw_fd();
-        // SAFETY: the number says a pointer to `struct pr_registration`, which the reference is; read only.
+        // SAFETY: the ioctl only reads a `struct pr_registration`, and `argument` points to one.
         unsafe { pr_register(fd, argument) }
     }
 
     fn reserve(&mut self, argument: &PrReservation) -> Result<i32, Errno> {
         let fd = self.for_change()?.as_raw_fd();
-        // SAFETY: the number says a pointer to `struct pr_reservation`, which the reference is; read only.
+        // SAFETY: the ioctl only reads a `struct pr_reservation`, and `argument` points to one.
         unsafe { pr_reserve(fd, argument) }
     }
 
     fn release(&mut self, argument: &PrReservation) -> Result<i32, Errno> {
         let fd = self.for_change()?.as_raw_fd();
-        // SAFETY: the number says a pointer to `struct pr_reservation`, which the reference is; read only.
+        // SAFETY: the ioctl only reads a `struct pr_reservation`, and `argument` points to one.
         unsafe { pr_release(fd, argument) }
     }
 
     fn preempt(&mut self, argument: &PrPreempt, abort: bool) -> Result<i32, Errno> {
         let fd = self.for_change()?.as_raw_fd();
         if abort {
-            // SAFETY: the number says a pointer to `struct pr_preempt`, which the reference is; read only.
+            // SAFETY: the ioctl only reads a `struct pr_preempt`, and `argument` points to one.
             unsafe { pr_preempt_abort(fd, argument) }
         } else {
             // SAFETY: as above.
@@ -96,7 +96,7 @@ impl Calls for BlockNode {
 
     fn clear(&mut self, argument: &PrClear) -> Result<i32, Errno> {
         let fd = self.for_change()?.as_raw_fd();
-        // SAFETY: the number says a pointer to `struct pr_clear`, which the reference is; read only.
+        // SAFETY: the ioctl only reads a `struct pr_clear`, and `argument` points to one.
         unsafe { pr_clear(fd, argument) }
     }
 
@@ -106,15 +106,15 @@ impl Calls for BlockNode {
             num_keys: u32::try_from(keys.len()).map_err(|_| Errno::EINVAL)?,
             keys_ptr: keys.as_mut_ptr().expose_provenance() as u64,
         };
-        // SAFETY: the number says a pointer to `struct pr_read_keys`, which this is; the kernel writes at
-        // most `num_keys` keys to the array, which came as `&mut` and has that many.
+        // SAFETY: `argument` is the `struct pr_read_keys` that the ioctl expects. The kernel writes
+        // at most `num_keys` keys to `keys`, which is mutably borrowed and has that length.
         let status = unsafe { pr_read_keys(self.read.as_raw_fd(), &raw mut argument) }?;
         Ok((status, argument))
     }
 
     fn read_reservation(&mut self) -> Result<(i32, PrReadReservation), Errno> {
         let mut argument: PrReadReservation = bytemuck::Zeroable::zeroed();
-        // SAFETY: the number says a pointer to `struct pr_read_reservation`, which this is.
+        // SAFETY: `argument` is the `struct pr_read_reservation` that the ioctl expects.
         let status = unsafe { pr_read_reservation(self.read.as_raw_fd(), &raw mut argument) }?;
         Ok((status, argument))
     }

@@ -1,21 +1,21 @@
-//! The verbs by the kernel's `IOC_PR_*` calls on a block node: for who may not send SCSI commands, and for
-//! a multipath map as a whole.
+//! Reservation operations through the kernel's `IOC_PR_*` ioctls on a block node. Used by processes
+//! that may not send SCSI commands, and for whole multipath maps.
 //!
-//! | verb | call | note |
+//! | operation | ioctl | note |
 //! |---|---|---|
 //! | READ STATE | `READ_KEYS`, `READ_RESERVATION` | Linux 6.19; no nexuses, no APTPL |
-//! | REGISTER | `REGISTER` | on SCSI the kernel always asks for APTPL |
+//! | REGISTER | `REGISTER` | on SCSI the kernel always requests APTPL |
 //! | REGISTER AND IGNORE | `REGISTER`, `PR_FL_IGNORE_KEY` | |
-//! | RESERVE, RELEASE, CLEAR | the same | |
+//! | RESERVE, RELEASE, CLEAR | same name | |
 //! | PREEMPT | `PREEMPT`, `PREEMPT_ABORT` | `old_key` is **ours**, `new_key` the **victim's** |
 //! | everything else | | unsupported |
 //!
 //! Invariants:
-//! * a positive result is a status (`PR_STS_*`), never success;
-//! * a read is whole and of one generation, or it says that it is not;
-//! * a verb that changes something is one call.
+//! * A positive result is a status (`PR_STS_*`), never success.
+//! * A read returns the complete state of one generation, or an error.
+//! * Each mutating operation is a single ioctl.
 //!
-//! Attentions cannot be seen this way: the kernel's own retries eat them.
+//! Unit attentions are not visible, because the kernel's retries consume them.
 
 mod calls;
 #[cfg(test)]
@@ -36,7 +36,7 @@ use crate::reservations::Reservations;
 use nix::errno::Errno;
 use std::time::Duration;
 
-/// The calls, so that what is made of their results can be tested without a disk.
+/// Abstracts the ioctls, so that result handling can be tested without a disk.
 pub(super) trait Calls: Send {
     /// `IOC_PR_REGISTER`.
     fn register(&mut self, argument: &PrRegistration) -> Result<i32, Errno>;
@@ -54,11 +54,11 @@ pub(super) trait Calls: Send {
     fn read_reservation(&mut self) -> Result<(i32, PrReadReservation), Errno>;
 }
 
-/// Keys that the first read has room for; a cluster has no more.
+/// Number of keys that the first read has room for, which is enough for a cluster.
 const KEYS_FIRST: usize = 64;
 /// `PR_KEYS_MAX` of the kernel.
 const KEYS_MAX: usize = 65_536;
-/// How often a read is begun again when the state changes under it.
+/// Maximum number of read attempts while the state keeps changing.
 const READS_MAX: usize = 3;
 
 /// The status codes of `<linux/pr.h>` (`enum pr_status`).
@@ -73,17 +73,17 @@ mod status {
     pub(super) const NVME_CONFLICT: i32 = 0x83;
 }
 
-/// A block node by `IOC_PR_*`.
+/// A block node accessed through `IOC_PR_*`.
 pub(super) struct IocPr<C = BlockNode> {
     calls: C,
     name: String,
-    /// Reads the state where the kernel is too old for it.
+    /// Fallback for reading the state on kernels without the read ioctls.
     reader: Option<Box<dyn Reservations>>,
     capabilities: Capabilities,
 }
 
 impl IocPr<BlockNode> {
-    /// The verbs on this node. `reader` reads the state on kernels before 6.19.
+    /// Creates a backend for this node. `reader` reads the state on kernels before 6.19.
     pub(super) fn new(
         node: BlockNode,
         name: String,
@@ -138,7 +138,7 @@ impl<C: Calls> IocPr<C> {
         }
     }
 
-    /// Keys and reservation of one generation.
+    /// Reads the keys and the reservation from the same generation.
     fn read_whole(&mut self) -> Result<PersistentState, Answer> {
         let mut last = Err(Answer::Refused(Refusal::Malformed(
             "the reservation state did not stand still while it was read".to_owned(),
@@ -156,7 +156,7 @@ impl<C: Calls> IocPr<C> {
                 registrations: keys.into_iter().filter_map(registration_of).collect(),
                 reservation,
             };
-            // Where nothing is reserved some targets' answer carries no generation.
+            // Some targets report no generation if nothing is reserved.
             if reservation.is_none() || held.generation == generation {
                 last = Ok(state);
                 break;
@@ -203,8 +203,8 @@ impl<C: Calls> IocPr<C> {
         }
     }
 
-    /// The arguments of a read are always valid: a kernel that does not know the number says so in one of
-    /// two ways, by the driver below (sd of 6.1: EINVAL; others: ENOTTY).
+    /// Maps the error of a read ioctl. Its arguments are always valid, so EINVAL (from sd in 6.1)
+    /// means an unknown ioctl, as ENOTTY does from other drivers.
     fn read_error(&self, error: Errno) -> Answer {
         if error == Errno::EINVAL {
             return Answer::Unsupported;
@@ -269,7 +269,8 @@ fn reservation_of(held: &PrReadReservation) -> Result<Option<Reservation>, Answe
                 held.kind
             )))
         })?;
-    // Under the All Registrants types SCSI says zero and NVMe a registrant's key: neither is "the holder".
+    // For All Registrants types, SCSI reports zero and NVMe reports some registrant's key. Neither
+    // identifies a single holder.
     let key = Key::new(held.key).filter(|_| !kind.all_registrants());
     Ok(Some(Reservation { key, kind }))
 }
@@ -278,7 +279,7 @@ fn status_answer(result: i32, name: &str) -> Answer {
     match result {
         status::SUCCESS => Answer::Done(Reply::Good),
         status::RESERVATION_CONFLICT | status::NVME_CONFLICT => Answer::Conflict { holder: None },
-        // CHECK CONDITION, and its sense is lost: the kernel logs it.
+        // CHECK CONDITION. The sense data goes only to the kernel log.
         status::IOERR => Answer::Refused(Refusal::Status(0x02)),
         status::RETRY_PATH_FAILURE | status::PATH_FAST_FAILED | status::PATH_FAILED => {
             Answer::OutcomeUnknown(Uncertainty::Transport(format!("{name}: the path failed")))
@@ -311,7 +312,7 @@ fn error_answer(error: Errno, name: &str) -> Answer {
     }
 }
 
-/// The kernel's number of a type.
+/// Returns the kernel's code for a reservation type.
 fn type_of(kind: ReservationType) -> u32 {
     u32::from(kind.nvme_code())
 }
@@ -325,7 +326,7 @@ impl<C: Calls> Reservations for IocPr<C> {
         match verb {
             Verb::ReadState => self.read_state(bound),
             Verb::ReadCapabilities => {
-                // Whether the call exists is all that can be asked; it reads, and changes nothing.
+                // The only possible probe is whether the read ioctl works. It changes nothing.
                 if let Answer::Done(_) = self.read_state(bound).answer {
                     self.capabilities.persistent = Support::Yes;
                 }

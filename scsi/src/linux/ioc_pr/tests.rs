@@ -1,11 +1,11 @@
-//! What is made of the calls' results, and what they are asked with.
+//! Tests the ioctl arguments and the handling of results.
 
 use super::*;
 use std::collections::VecDeque;
 
 const BOUND: Duration = Duration::from_secs(1);
 
-/// Answers from lists; notes what changed.
+/// Returns scripted results and records the calls.
 #[derive(Default)]
 struct Fake {
     changes: VecDeque<Result<i32, Errno>>,

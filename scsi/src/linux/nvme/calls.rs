@@ -1,4 +1,4 @@
-//! The NVMe passthrough calls themselves.
+//! The raw NVMe passthrough ioctls.
 
 #![expect(unsafe_code, reason = "ioctl NVME_IOCTL_*")]
 
@@ -19,7 +19,7 @@ pub(in crate::linux) struct NamespaceNode {
 }
 
 impl NamespaceNode {
-    /// This node, opened (read-only will do for a privileged process).
+    /// Wraps an open node. Read-only access is enough for a privileged process.
     pub(in crate::linux) fn new(file: File) -> Self {
         Self { file }
     }
@@ -34,9 +34,9 @@ impl Calls for NamespaceNode {
 
     fn io(&mut self, command: NvmePassthruCmd, data: Transfer<'_>) -> Result<i32, Errno> {
         let mut command = with_data(command, data)?;
-        // SAFETY: the number says a pointer to `struct nvme_passthru_cmd`, which this is; its data pointer
-        // leads to `data_len` bytes that outlive the call. The commands sent here either take data out
-        // (the kernel only reads them) or bring data in (they came as `&mut`).
+        // SAFETY: `command` is the `struct nvme_passthru_cmd` that the ioctl expects, and points to
+        // `data_len` bytes that outlive the call. The kernel only reads outgoing data, and buffers
+        // for incoming data are mutably borrowed.
         unsafe { nvme_io_cmd(self.file.as_raw_fd(), &raw mut command) }
     }
 

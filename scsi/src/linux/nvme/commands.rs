@@ -1,8 +1,8 @@
-//! The table: which NVMe command each verb is.
+//! Maps reservation operations to NVMe commands.
 //!
-//! | verb | command | action | CRKEY | second key |
+//! | operation | command | action | CRKEY | second key |
 //! |---|---|---|---|---|
-//! | REGISTER, none before | Register | register | | the new key |
+//! | REGISTER, no old key | Register | register | | the new key |
 //! | REGISTER, a new key | Register | replace | the old key | the new key |
 //! | REGISTER, no new key | Register | unregister | the old key | |
 //! | REGISTER AND IGNORE | Register, IEKEY | replace, or unregister | | the new key |
@@ -11,14 +11,14 @@
 //! | RELEASE | Release | release | own | |
 //! | CLEAR | Release | clear | own | |
 //!
-//! Unregistering ends the persistence of nothing: APTPL is passed on with a new key only.
+//! Unregistering never changes persistence, because APTPL is sent only with a new key.
 
 use crate::reservation::{Key, RegisterOptions, Verb};
 use crate::wire::nvme::{
     AcquireAction, PowerLossPersistence, RegisterAction, ReleaseAction, ReservationCommand,
 };
 
-/// The command that this verb is; `None` where NVMe has no such thing.
+/// Returns the command for `verb`, or `None` if NVMe has no equivalent.
 pub(super) fn command_of(verb: &Verb) -> Option<ReservationCommand> {
     Some(match verb {
         Verb::Register {
@@ -30,7 +30,7 @@ pub(super) fn command_of(verb: &Verb) -> Option<ReservationCommand> {
                 (None, Some(_)) => RegisterAction::Register,
                 (Some(_), None) => RegisterAction::Unregister,
                 (Some(_), Some(_)) => RegisterAction::Replace,
-                // SCSI has a use for it, NVMe has none.
+                // REGISTER without any key is meaningful only in SCSI.
                 (None, None) => return None,
             };
             register(action, false, *existing, *new, options)?
@@ -91,7 +91,7 @@ fn register(
     new: Option<Key>,
     options: &RegisterOptions,
 ) -> Option<ReservationCommand> {
-    // Ports are none of NVMe's business: a registration is the host's, through every controller.
+    // NVMe has no per-port registration: a host is registered through all its controllers.
     if options.all_target_ports || !options.also.is_empty() {
         return None;
     }

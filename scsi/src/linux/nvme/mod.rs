@@ -1,15 +1,17 @@
-//! The verbs as NVMe reservation commands, by passthrough on the namespace's node.
+//! Reservation operations as NVMe passthrough commands on the namespace's node.
 //!
-//! Not by `IOC_PR_*`: older kernels sent wrong RELEASE and CLEAR commands, could not unregister, and do
-//! not say who is registered. Not on the controller's node: it cannot say which namespace is meant.
+//! `IOC_PR_*` is not used, because older kernels send wrong RELEASE and CLEAR commands, cannot
+//! unregister, and do not report the registrants. The controller's node is not used, because it
+//! does not identify the namespace.
 //!
 //! Invariants:
-//! * the registrant is the host (its identifier), not the path: all its controllers share one registration;
-//! * a report is whole, or an error;
-//! * a positive result is an NVMe status, never success;
-//! * the node is opened read-only: on Linux 7.3 anybody who may open it so may read the report, and changes
-//!   take CAP_SYS_ADMIN (measured);
-//! * there are no attentions, no SPC-2, no resets and no CLEAR TASK SET this way.
+//! * The registrant is the host identifier, not the path, so all of a host's controllers share one
+//!   registration.
+//! * A report is either complete or an error.
+//! * A positive result is an NVMe status, never success.
+//! * The node is opened read-only. As measured on Linux 7.3, that is enough to read the report,
+//!   while changes need CAP_SYS_ADMIN.
+//! * Unit attentions, SPC-2 reservations, resets and CLEAR TASK SET are unavailable.
 
 mod calls;
 mod commands;
@@ -39,9 +41,9 @@ pub(super) enum Transfer<'a> {
     Out(&'a [u8]),
 }
 
-/// The calls, so that what is made of their results can be tested without a disk.
+/// Abstracts the ioctls, so that result handling can be tested without a disk.
 pub(super) trait Calls: Send {
-    /// The namespace's number, from its node.
+    /// Returns the node's namespace ID.
     fn namespace_id(&mut self) -> Result<u32, Errno>;
     /// An I/O command; a positive result is its NVMe status.
     fn io(&mut self, command: NvmePassthruCmd, data: Transfer<'_>) -> Result<i32, Errno>;
@@ -51,26 +53,26 @@ pub(super) trait Calls: Send {
 
 /// Status code type 3: path related.
 const PATH_RELATED: u16 = 0x300;
-/// Aborted: by power loss, on request, by queue deletion. It may have been under way.
+/// Statuses for an abort by power loss, request or queue deletion. The command may have started.
 const ABORTED: [u16; 3] = [0x005, 0x007, 0x008];
-/// IDENTIFY (admin), and what it is to identify (CNS): the namespace, or the controller.
+/// The opcode of the IDENTIFY admin command, followed by its CNS values.
 const IDENTIFY: u8 = 0x06;
 const NAMESPACE: u32 = 0;
 const CONTROLLER: u32 = 1;
 
-/// Registrants that the first report has room for.
+/// Number of registrants that the first report has room for.
 const REGISTRANTS_FIRST: u16 = 32;
-/// The largest report that is asked for, in bytes: four thousand controllers, which no cluster comes near.
+/// Maximum report size in bytes. Fits about 4,000 controllers, far more than any cluster has.
 const REPORT_BYTES_MAX: usize = 256 * 1024;
-/// How often a report is asked for again with more room.
+/// Maximum number of attempts to read a report, each with a larger buffer.
 const REPORTS_MAX: usize = 4;
 
-/// How much later than the caller the kernel gives up.
+/// Amount by which the kernel's timeout exceeds the caller's.
 const KERNEL_MARGIN: Duration = Duration::from_millis(500);
-/// The kernel gives up no sooner: it would reset the controller, for every user of it.
+/// Minimum kernel timeout. On expiry the kernel resets the controller, which affects all its users.
 const KERNEL_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
-/// A namespace by NVMe commands.
+/// A namespace accessed through NVMe passthrough.
 pub(super) struct Nvme<C = NamespaceNode> {
     calls: C,
     name: String,
@@ -81,7 +83,7 @@ pub(super) struct Nvme<C = NamespaceNode> {
 }
 
 impl Nvme<NamespaceNode> {
-    /// The verbs on this node; the name is for messages.
+    /// Creates a backend for this node. `name` is used in messages.
     pub(super) fn new(node: NamespaceNode, name: String) -> Self {
         Self::over(node, name)
     }
@@ -168,7 +170,7 @@ impl<C: Calls> Nvme<C> {
                     return Ok(report.into_state());
                 }
                 Err(ParameterError::Incomplete { needed }) if needed > REPORT_BYTES_MAX => break,
-                // With room for some that register meanwhile.
+                // Leave room for hosts that register in the meantime.
                 Err(ParameterError::Incomplete { needed }) => room += needed,
                 Err(error) => return Err(malformed(format!("reservation report: {error}"))),
             }
@@ -178,7 +180,7 @@ impl<C: Calls> Nvme<C> {
         ))
     }
 
-    /// One report, with the form of host identifiers that the controller accepts.
+    /// Reads one report, in the host identifier format that the controller accepts.
     fn report(&mut self, room: &mut usize, bound: Duration) -> Result<Vec<u8>, Answer> {
         let other = match self.form {
             ReportForm::Extended => ReportForm::Short,
@@ -220,7 +222,8 @@ impl<C: Calls> Nvme<C> {
         let namespace = self.identify(NAMESPACE, bound)?;
         let namespace = IdentifyNamespace::parse(&namespace).map_err(broken)?;
         namespace.tell(&mut self.capabilities);
-        // RESCAP of zero: this namespace has none, whatever its controller can do.
+        // A RESCAP of zero means that the namespace lacks reservations, even if its controller
+        // supports them.
         if !controller.reservations || namespace.types == TypeMask::default() {
             self.capabilities.persistent = Support::No;
             return Ok(self.capabilities);
@@ -259,7 +262,7 @@ fn passthrough(command: &ReservationCommand) -> NvmePassthruCmd {
     }
 }
 
-/// The answer that a result stands for; `None` for success.
+/// Maps an ioctl result to an `Answer`, or to `None` on success.
 fn status_answer(result: i32, name: &str) -> Option<Answer> {
     if result == 0 {
         return None;

@@ -1,4 +1,4 @@
-//! What is sent for each verb, and what is made of each status and report.
+//! Tests the command sent for each operation, and the handling of statuses and reports.
 
 use super::*;
 use crate::reservation::{HostId, Key, NexusId, RegisterOptions, ReservationType};
@@ -10,7 +10,7 @@ const LONG: ReportForm = ReportForm::Extended;
 const SHORT: ReportForm = ReportForm::Short;
 const WE: ReservationType = ReservationType::WriteExclusive;
 
-/// Answers from a list; notes what it was asked.
+/// Returns scripted results and records the commands.
 #[derive(Default)]
 struct Fake {
     io: VecDeque<(Result<i32, Errno>, Vec<u8>)>,
@@ -173,7 +173,7 @@ fn a_status_is_never_success() {
             .answer
     };
     assert_eq!(ended(0x83), Answer::Conflict { holder: None });
-    // More, and Do Not Retry.
+    // The More and Do Not Retry bits are ignored.
     assert_eq!(ended(0x4083), Answer::Conflict { holder: None });
     assert_eq!(ended(0x4001), Answer::Unsupported);
     assert_eq!(ended(0x4002), Answer::Refused(Refusal::Nvme(2)));
@@ -200,7 +200,7 @@ fn errors_of_the_call_say_what_to_do() {
     assert!(matches!(failed(Errno::EINTR), Answer::OutcomeUnknown(_)));
 }
 
-/// A report: type, persistence, and for each registrant host, key and whether it holds.
+/// Encodes a report. Each entry of `hosts` is (host, key, is holder).
 fn report(form: ReportForm, kind: u8, persists: bool, hosts: &[(u8, u64, bool)]) -> Vec<u8> {
     let registrants = hosts.iter().map(|&(host, value, holder)| Registrant {
         controller: 0xffff,

@@ -2,16 +2,16 @@
 
 use crate::logical_unit::config::{BLOCK_BYTES, Config};
 
-/// Bytes of the long answer.
+/// Length of the READ CAPACITY(16) data.
 const LONG_BYTES: usize = 32;
 
-/// The last address, or all ones when it does not fit, and the size of a block.
+/// Returns the READ CAPACITY(10) data: the last LBA (all ones if too large) and the block size.
 pub(in crate::logical_unit) fn short(config: &Config) -> Vec<u8> {
     let last = u32::try_from(config.blocks.saturating_sub(1)).unwrap_or(u32::MAX);
     [last.to_be_bytes(), BLOCK_BYTES.to_be_bytes()].concat()
 }
 
-/// The same with 64 bits; no protection information, no thin provisioning.
+/// Returns the READ CAPACITY(16) data, without protection information or thin provisioning.
 pub(in crate::logical_unit) fn long(config: &Config) -> Vec<u8> {
     let mut data = vec![0; LONG_BYTES];
     data[..8].copy_from_slice(&config.blocks.saturating_sub(1).to_be_bytes());

@@ -17,7 +17,7 @@ pub const REVISION: &[u8; 4] = b"0001";
 /// The pages, in ascending order.
 const PAGES: [u8; 5] = [0x00, 0x80, 0x83, 0xb0, 0xb1];
 
-/// The answer, whole.
+/// Returns the untruncated INQUIRY data.
 pub(in crate::logical_unit) fn data(
     config: &Config,
     nexus: &Nexus,
@@ -61,8 +61,8 @@ fn serial(config: &Config) -> &[u8] {
     &serial[..serial.len().min(SERIAL_MAX)]
 }
 
-/// Designators: T10 and NAA of the unit, and the relative number of the port that the command came through.
-/// NAA comes last because Linux takes the last of those two as the unit's name, and that is ours, too.
+/// Builds the designators: the unit's T10 and NAA names, and the command's relative target port.
+/// NAA follows T10 because Linux uses the later one as the unit's name, and we use NAA too.
 fn identification(config: &Config, nexus: &Nexus) -> Vec<u8> {
     let t10 = [VENDOR.as_slice(), serial(config)].concat();
     let mut page = vec![0x02, 0x01, 0, u8::try_from(t10.len()).unwrap_or(0)];
@@ -74,7 +74,7 @@ fn identification(config: &Config, nexus: &Nexus) -> Vec<u8> {
     page
 }
 
-/// What a transfer may be.
+/// Builds the Block Limits page.
 fn block_limits() -> [u8; 60] {
     let mut page = [0; 60];
     page[1] = COMPARE_BLOCKS_MAX;
@@ -84,7 +84,7 @@ fn block_limits() -> [u8; 60] {
     page
 }
 
-/// A page behind its header.
+/// Prepends the VPD page header to `body`.
 fn with_header(page: u8, body: &[u8]) -> Vec<u8> {
     let length = u16::try_from(body.len()).unwrap_or(u16::MAX).to_be_bytes();
     [&[0, page, length[0], length[1]], body].concat()

@@ -1,4 +1,4 @@
-//! What the unit says of itself: one file for each kind of answer.
+//! Responses in which the unit describes itself, one file per kind.
 
 pub(super) mod capacity;
 pub(super) mod inquiry;

@@ -1,4 +1,5 @@
-//! MODE SENSE(6) and (10): the caching and the control page (SPC-4 6.13, 6.14, 7.5.8; SBC-3, Caching mode page). Nothing can be changed.
+//! MODE SENSE(6) and (10): the caching and the control page (SPC-4 6.13, 6.14, 7.5.8; SBC-3,
+//! Caching mode page). Nothing can be changed.
 
 use crate::logical_unit::behaviour::Difference;
 use crate::logical_unit::config::{BLOCK_BYTES, Config};
@@ -12,7 +13,7 @@ const CACHING: u8 = 0x08;
 const CONTROL: u8 = 0x0a;
 const ALL: u8 = 0x3f;
 
-/// The whole answer to MODE SENSE(6).
+/// Returns the untruncated MODE SENSE(6) data.
 pub(in crate::logical_unit) fn data_6(
     config: &Config,
     pages: ModePages,
@@ -28,7 +29,7 @@ pub(in crate::logical_unit) fn data_6(
     Ok([&[length, 0, DPOFUA, block_length], &block[..], &body].concat())
 }
 
-/// The whole answer to MODE SENSE(10).
+/// Returns the untruncated MODE SENSE(10) data.
 pub(in crate::logical_unit) fn data_10(
     config: &Config,
     pages: ModePages,
@@ -77,7 +78,7 @@ fn body(config: &Config, pages: ModePages) -> Result<Vec<u8>, Refused> {
     }
 }
 
-/// WCE: a write without FUA may sit in a cache.
+/// Builds the caching page. WCE is set: a write without FUA may be cached.
 fn caching(changeable: bool) -> Vec<u8> {
     let mut page = vec![0; 20];
     page[0] = CACHING;
@@ -88,7 +89,8 @@ fn caching(changeable: bool) -> Vec<u8> {
     page
 }
 
-/// One task set for all nexuses (TST 000b); fixed sense; TAS where aborted commands end with a status.
+/// Builds the control page: one task set for all nexuses (TST 000b), fixed-format sense, and TAS if
+/// aborted commands return a status.
 fn control(config: &Config, changeable: bool) -> Vec<u8> {
     let mut page = vec![0; 12];
     page[0] = CONTROL;

@@ -1,11 +1,12 @@
-//! Which commands the unit has, and REPORT SUPPORTED OPERATION CODES (SPC-4 6.35), from one table.
+//! The table of supported commands, which also drives REPORT SUPPORTED OPERATION CODES (SPC-4
+//! 6.35).
 
 use crate::logical_unit::behaviour::{Behaviour, Difference};
 use crate::logical_unit::refused::Refused;
 use crate::wire::cdb::{Command, OpcodeQuery, PrInAction, PrOutAction};
 
-/// A command of the unit: its service action where the operation code has any, and its CDB USAGE DATA:
-/// which bits of the CDB it looks at.
+/// A supported command: its service action, if any, and its CDB USAGE DATA (the CDB bits that the
+/// unit evaluates).
 struct Known {
     service_action: Option<u8>,
     usage: &'static [u8],
@@ -126,7 +127,8 @@ fn of(behaviour: Behaviour) -> impl Iterator<Item = &'static Known> {
         .filter(move |known| !known.absent.is_some_and(|absent| behaviour.has(absent)))
 }
 
-/// 05/20/00 for an operation code that the unit does not have, 05/24/00 for a service action.
+/// Rejects an unsupported operation code with 05/20/00, and an unsupported service action with
+/// 05/24/00.
 pub(in crate::logical_unit) fn check_supported(
     behaviour: Behaviour,
     command: &Command,
@@ -166,7 +168,7 @@ pub(in crate::logical_unit) fn check_supported(
     }
 }
 
-/// The whole answer.
+/// Returns the untruncated response data.
 pub(in crate::logical_unit) fn data(
     behaviour: Behaviour,
     query: OpcodeQuery,
@@ -204,7 +206,7 @@ pub(in crate::logical_unit) fn data(
     }
 }
 
-/// The command timeouts descriptor: nothing is said of any.
+/// A command timeouts descriptor that specifies no timeouts.
 const TIMEOUTS: [u8; 12] = [0, 10, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 
 fn all(behaviour: Behaviour, timeouts: bool) -> Vec<u8> {
@@ -240,7 +242,7 @@ fn one(known: Option<&Known>, timeouts: bool) -> Vec<u8> {
     let mut data = vec![0, u8::from(timeouts) << 7 | 0x03, 0, length];
     data.extend(known.usage);
     if let Some(service_action) = known.service_action {
-        // SPC-4 6.35.3: fields that were asked for hold what was asked for.
+        // SPC-4 6.35.3: the usage data echoes the requested service action.
         data[5] = data[5] & 0xe0 | service_action;
     }
     if timeouts {

@@ -1,4 +1,4 @@
-//! PERSISTENT RESERVE IN (SPC-4 6.15): from the state to the bytes.
+//! Encodes the reservation state for PERSISTENT RESERVE IN (SPC-4 6.15).
 
 use crate::logical_unit::behaviour::{Behaviour, Difference};
 use crate::logical_unit::persistent::Persistent;
@@ -9,7 +9,7 @@ use crate::wire::persistent_in::{
     FullStatus, FullStatusEntry, HeldReservation, RegisteredKeys, ReportedCapabilities,
 };
 
-/// The answer, cut to the allocation length.
+/// Returns the response data, truncated to the allocation length.
 pub(in crate::logical_unit) fn data(
     persistent: &Persistent,
     behaviour: Behaviour,
@@ -53,15 +53,15 @@ pub(in crate::logical_unit) fn data(
     Ok(data)
 }
 
-/// PRGENERATION and ADDITIONAL LENGTH (SPC-4 6.15.3).
+/// Combined size of PRGENERATION and ADDITIONAL LENGTH in bytes (SPC-4 6.15.3).
 const HEADER: usize = 8;
-/// What LIO wants before it tells of the reservation.
+/// Minimum allocation length at which LIO reports the reservation.
 const RESERVATION_ROOM: usize = 22;
 
-/// LIO adds the length of a descriptor's TransportID, and not of the descriptor, to those before it, and leaves
-/// the header out: so the last that it tells may be cut.
+/// Drops the descriptors that LIO would omit. LIO's size check counts only the next descriptor's
+/// TransportID and ignores the header, so the last descriptor may be truncated.
 fn keep_what_fits(status: &mut FullStatus, allocation_length: usize) {
-    /// A descriptor without its TransportID (SPC-4 6.15.5).
+    /// Size of a descriptor without its TransportID (SPC-4 6.15.5).
     const FIXED: usize = 24;
     let mut told = 0;
     let fits = status.entries.iter().take_while(|entry| {
@@ -101,8 +101,8 @@ fn full_status(persistent: &Persistent) -> FullStatus {
     }
 }
 
-/// ALLOW COMMANDS 001b: TEST UNIT READY passes, MODE SENSE and its like pass write exclusive types
-/// (SPC-4 6.15.4).
+/// Builds the capabilities, with ALLOW COMMANDS 001b: TEST UNIT READY is allowed, and commands such
+/// as MODE SENSE are allowed under Write Exclusive types (SPC-4 6.15.4).
 fn capabilities(persistent: &Persistent, behaviour: Behaviour) -> ReportedCapabilities {
     let options = !behaviour.has(Difference::NoPowerLossNoPorts);
     let handling = !behaviour.has(Difference::NoCompatibleHandling);

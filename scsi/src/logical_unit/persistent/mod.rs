@@ -1,21 +1,21 @@
-//! The persistent reservation of the unit, and the rules that change it: one file for each.
+//! The unit's persistent reservation state, and the rules that change it, one per file.
 //!
 //! | file | service actions of PERSISTENT RESERVE OUT |
 //! |---|---|
 //! | `register` | REGISTER, REGISTER AND IGNORE EXISTING KEY |
 //! | `reserve` | RESERVE |
-//! | `release` | RELEASE, and the release that comes with an unregistration |
+//! | `release` | RELEASE, and the implicit release on unregistering |
 //! | `clear` | CLEAR |
 //! | `preempt` | PREEMPT, PREEMPT AND ABORT |
 //! | `relocate` | REGISTER AND MOVE |
 //!
-//! REPLACE LOST RESERVATION is not supported (RLR_C=0, 05/24/00): it mends a unit that knows that it lost
-//! its own reservation data, and this one never does.
+//! REPLACE LOST RESERVATION is not supported (RLR_C=0, 05/24/00). It repairs a unit that has
+//! detected the loss of its reservation data, which never happens here.
 //!
-//! Invariants, asserted after every change:
-//! * a nexus has at most one registration that counts;
-//! * the holder is registered; nobody holds when nobody is registered;
-//! * the generation never goes back but at power on.
+//! Invariants (the first two are asserted after every change):
+//! * A nexus has at most one effective registration.
+//! * The holder is registered, so there is no reservation without a registration.
+//! * The generation is reset only at power on.
 
 mod clear;
 mod preempt;
@@ -35,8 +35,8 @@ use crate::reservation::{
     Attention, Key, NexusId, PersistentState, Registration, Reservation, ReservationType,
 };
 
-/// How many registrations the unit keeps; one more is refused with 05/55/04. Enough for a cluster of 64
-/// nodes with 4 paths each, and small enough for a state image of fixed size.
+/// Maximum number of registrations; further ones fail with 05/55/04. Enough for 64 nodes with 4
+/// paths each, and small enough for a fixed-size state image.
 pub const REGISTRATIONS_MAX: usize = 256;
 
 /// One registration.
@@ -44,25 +44,27 @@ pub const REGISTRATIONS_MAX: usize = 256;
 pub(super) struct Registrant {
     /// The nexus that registered, or was registered.
     pub(super) nexus: Nexus,
-    /// Its key.
+    /// The registered key.
     pub(super) key: Key,
-    /// ALL_TG_PT: it stands for the initiator port through every target port.
+    /// ALL_TG_PT: the registration covers the initiator port on every target port.
     pub(super) all_target_ports: bool,
-    /// Its session has ended and no nexus owns it any more (`registration-ends-with-nexus`).
+    /// Whether the session has ended, so that no nexus owns the registration
+    /// (`registration-ends-with-nexus`).
     pub(super) orphaned: bool,
-    /// Its nexus has an earlier one, which is the one that counts (`listed-ports-are-registered-again`).
+    /// Whether the nexus has an earlier registration, which takes precedence
+    /// (`listed-ports-are-registered-again`).
     pub(super) again: bool,
 }
 
 impl Registrant {
-    /// Is this the registration of that nexus?
+    /// Returns whether this registration applies to `nexus`.
     pub(super) fn covers(&self, nexus: &Nexus) -> bool {
         !self.orphaned
             && self.nexus.initiator == nexus.initiator
             && (self.all_target_ports || self.nexus.target_port == nexus.target_port)
     }
 
-    /// How READ FULL STATUS names it.
+    /// Returns the ID that READ FULL STATUS reports.
     fn id(&self) -> NexusId {
         NexusId::Scsi {
             initiator: self.nexus.initiator.clone(),
@@ -74,17 +76,17 @@ impl Registrant {
 /// The reservation in force.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Held {
-    /// The nexus of the registration that holds; under an all registrants type, of the one that reserved
-    /// or took its place, which has no more rights than the others.
+    /// The holder's nexus. Under an All Registrants type, the nexus that reserved or its successor,
+    /// which has no extra rights.
     pub(super) holder: Nexus,
-    /// It is held by the registration that `holder` had in an earlier session.
+    /// Whether the holding registration belongs to an earlier session of `holder`.
     pub(super) orphaned: bool,
-    /// Its type.
+    /// The reservation type.
     pub(super) kind: ReservationType,
 }
 
 impl Held {
-    /// Held by this registration.
+    /// Creates a reservation held by `registrant`.
     pub(super) fn by(registrant: &Registrant, kind: ReservationType) -> Self {
         Self {
             holder: registrant.nexus.clone(),
@@ -93,7 +95,7 @@ impl Held {
         }
     }
 
-    /// Is this the registration that is recorded as the holder?
+    /// Returns whether `registrant` is the recorded holder.
     pub(super) fn is_recorded(&self, registrant: &Registrant) -> bool {
         self.holder == registrant.nexus && self.orphaned == registrant.orphaned && !registrant.again
     }
@@ -104,21 +106,21 @@ impl Held {
 pub(super) struct Persistent {
     /// PRGENERATION.
     pub(super) generation: u32,
-    /// In the order in which they were made.
+    /// The registrations, oldest first.
     pub(super) registrants: Vec<Registrant>,
     /// The reservation in force.
     pub(super) held: Option<Held>,
-    /// PTPL_A: the last registration said APTPL.
+    /// PTPL_A: whether the last registration set APTPL.
     pub(super) aptpl: bool,
 }
 
-/// What a rule needs to know of the unit around it.
+/// The properties of the unit that the rules depend on.
 pub(super) struct Surroundings<'a> {
-    /// Whose behaviour.
+    /// The implementation being emulated.
     pub(super) behaviour: Behaviour,
-    /// Target ports are 1 to this.
+    /// Number of target ports, which are numbered from 1.
     pub(super) target_ports: u16,
-    /// The nexuses that have been seen.
+    /// Returns whether the unit has seen a nexus.
     pub(super) known: &'a dyn Fn(&Nexus) -> bool,
 }
 
@@ -128,19 +130,19 @@ impl Surroundings<'_> {
     }
 }
 
-/// What a change does to others: carried out by the unit, which knows queues and tasks.
+/// A change's effects on other nexuses. The unit applies them, since it owns the queues and tasks.
 #[derive(Default, Debug)]
 pub(super) struct Effects {
-    /// Attentions to establish, for every nexus that the registrant stood for.
+    /// Attentions to establish for every nexus that the registration covered.
     pub(super) attentions: Vec<(Registrant, Attention)>,
-    /// Attentions to establish for every nexus but those that the registrant stood for.
+    /// Attentions to establish for every nexus that the registration did not cover.
     pub(super) attentions_but: Vec<(Registrant, Attention)>,
-    /// Whose queued commands are aborted (PREEMPT AND ABORT).
+    /// The registrants whose queued commands are aborted (PREEMPT AND ABORT).
     pub(super) aborted: Vec<Registrant>,
 }
 
 impl Effects {
-    /// One attention for each of these.
+    /// Queues `attention` for each recipient.
     fn notify<'a>(&mut self, whom: impl IntoIterator<Item = &'a Registrant>, attention: Attention) {
         self.attentions
             .extend(whom.into_iter().map(|one| (one.clone(), attention)));
@@ -153,30 +155,29 @@ impl Persistent {
         self.registrants.iter().find(|one| one.covers(nexus))
     }
 
-    /// Is this nexus registered?
     pub(super) fn is_registered(&self, nexus: &Nexus) -> bool {
         self.registration(nexus).is_some()
     }
 
-    /// Does this nexus hold the reservation (SPC-4 5.13.10)?
+    /// Returns whether `nexus` holds the reservation (SPC-4 5.13.10).
     pub(super) fn is_holder(&self, nexus: &Nexus) -> bool {
         self.registration(nexus)
             .is_some_and(|one| self.is_holding(one))
     }
 
-    /// Does this registration hold?
+    /// Returns whether `registrant` holds the reservation.
     pub(super) fn is_holding(&self, registrant: &Registrant) -> bool {
         self.held
             .as_ref()
             .is_some_and(|held| held.kind.all_registrants() || held.is_recorded(registrant))
     }
 
-    /// The type in force.
+    /// Returns the type of the current reservation.
     pub(super) fn kind(&self) -> Option<ReservationType> {
         self.held.as_ref().map(|held| held.kind)
     }
 
-    /// The key of the registration that is recorded as the holder, under an all registrants type too.
+    /// Returns the recorded holder's key, even under an All Registrants type.
     fn recorded_key(&self) -> Option<Key> {
         let held = self.held.as_ref()?;
         self.registrants
@@ -185,7 +186,7 @@ impl Persistent {
             .map(|one| one.key)
     }
 
-    /// Everything that PERSISTENT RESERVE IN can say, as a value.
+    /// Returns the state that PERSISTENT RESERVE IN reports.
     pub(super) fn state(&self) -> PersistentState {
         PersistentState {
             generation: self.generation,
@@ -210,27 +211,27 @@ impl Persistent {
         }
     }
 
-    /// Counts PRGENERATION (SPC-4 6.15.2): modulo 2^32.
+    /// Increments PRGENERATION modulo 2^32 (SPC-4 6.15.2).
     fn count(&mut self) {
         self.generation = self.generation.wrapping_add(1);
     }
 
-    /// The registrations but that of this nexus. Another one that it has beside it counts as another's.
+    /// Returns all registrations except the effective one of `nexus`. Its duplicates are included.
     fn others<'a>(&'a self, nexus: &'a Nexus) -> impl Iterator<Item = &'a Registrant> {
         let others = self.registrants.iter();
         others.filter(|one| one.again || !one.covers(nexus))
     }
 
-    /// The caller's registration, if its key is the one that it gave.
+    /// Returns the caller's registration if `key` matches it.
     ///
-    /// SPC-4 5.13.7, 6.16.3: an unregistered nexus, and one that gives another key, meet RESERVATION CONFLICT.
+    /// SPC-4 5.13.7, 6.16.3: an unregistered nexus or a wrong key gets RESERVATION CONFLICT.
     fn caller(&self, nexus: &Nexus, key: Option<Key>) -> Result<&Registrant, Refused> {
         self.registration(nexus)
             .filter(|one| Some(one.key) == key)
             .ok_or(Refused::Conflict)
     }
 
-    /// What an unregistered nexus meets that wants more than to register.
+    /// Rejects an unregistered nexus, for actions other than registering.
     fn refuse_stranger(&self, nexus: &Nexus, around: &Surroundings<'_>) -> Result<(), Refused> {
         if self.is_registered(nexus) {
             Ok(())
@@ -241,7 +242,7 @@ impl Persistent {
         }
     }
 
-    /// What a nexus meets that is not registered with this key.
+    /// Rejects a nexus that is not registered with `key`.
     pub(super) fn refuse_other_key(
         &self,
         nexus: &Nexus,
@@ -252,8 +253,8 @@ impl Persistent {
         self.caller(nexus, key).map(drop)
     }
 
-    /// Removes the registrations that are chosen, and says which they were. What they held is
-    /// released; under an all registrants type only with the last one (SPC-4 5.13.11.2.1).
+    /// Removes and returns the chosen registrations. Removing the holder releases the reservation;
+    /// under an All Registrants type, only removing the last registrant does (SPC-4 5.13.11.2.1).
     fn remove(&mut self, chosen: impl Fn(&Registrant) -> bool) -> Vec<Registrant> {
         let (gone, kept) = std::mem::take(&mut self.registrants)
             .into_iter()
@@ -271,7 +272,7 @@ impl Persistent {
         gone
     }
 
-    /// Where the registration of a nexus that counted is gone, one that it had beside it does.
+    /// Makes a duplicate registration effective once the nexus's earlier one has been removed.
     fn let_the_next_count(&mut self) {
         for at in 0..self.registrants.len() {
             let (earlier, rest) = self.registrants.split_at_mut(at);
@@ -281,7 +282,7 @@ impl Persistent {
         }
     }
 
-    /// The power of the unit was lost (SPC-4 5.13.5.1): without APTPL everything goes.
+    /// Handles a power loss, which clears all state unless APTPL is set (SPC-4 5.13.5.1).
     pub(super) fn power_loss(&mut self) {
         self.generation = 0;
         if !self.aptpl {
@@ -290,7 +291,7 @@ impl Persistent {
         }
     }
 
-    /// The session of this nexus has ended, on a unit that binds registrations to sessions.
+    /// Orphans the registrations of a lost nexus, on units that bind registrations to sessions.
     pub(super) fn orphan(&mut self, nexus: &Nexus) {
         for one in &mut self.registrants {
             if one.covers(nexus) {
@@ -304,7 +305,7 @@ impl Persistent {
         }
     }
 
-    /// The invariants. A unit that broke one must not go on.
+    /// Panics if an invariant is violated, since the unit must not continue.
     pub(super) fn assert_sound(&self) {
         if let Some(held) = &self.held {
             assert!(

@@ -1,14 +1,14 @@
 //! PREEMPT and PREEMPT AND ABORT (SPC-4 5.13.11.2.4 to 5.13.11.2.6).
 //!
-//! | reservation | service action key | what happens |
+//! | reservation | service action key | result |
 //! |---|---|---|
-//! | none, or not all registrants | 0 | 05/26/00 |
-//! | all registrants | 0 | all others unregistered, reserved anew for the caller |
-//! | any | the holder's | its key unregistered everywhere but at the caller, reserved anew for the caller |
-//! | any | another registered key | unregistered, at the caller too; nothing is reserved |
+//! | none, or not All Registrants | 0 | 05/26/00 |
+//! | All Registrants | 0 | all others are unregistered; the caller becomes holder |
+//! | any | the holder's | others with the key are unregistered; the caller becomes holder |
+//! | any | another registered key | unregistered, even for the caller; no new reservation |
 //! | any | not registered | conflict |
 //!
-//! Under an all registrants type no key is "the holder's".
+//! Under an All Registrants type, no key counts as the holder's.
 
 use super::{Effects, Held, Persistent, Registrant, Surroundings};
 use crate::logical_unit::attention::{
@@ -19,14 +19,14 @@ use crate::logical_unit::nexus::Nexus;
 use crate::logical_unit::refused::Refused;
 use crate::reservation::{Key, ReservationType};
 
-/// The parameters.
+/// The parameters of PREEMPT.
 #[derive(Clone, Debug)]
 pub(in crate::logical_unit) struct Preempt {
     /// RESERVATION KEY.
     pub(in crate::logical_unit) key: Option<Key>,
     /// SERVICE ACTION RESERVATION KEY.
     pub(in crate::logical_unit) victim: Option<Key>,
-    /// TYPE, where it is one.
+    /// TYPE, or `None` if the code is invalid.
     pub(in crate::logical_unit) kind: Option<ReservationType>,
     /// SCOPE is the logical unit.
     pub(in crate::logical_unit) lu_scope: bool,
@@ -83,7 +83,7 @@ impl Persistent {
                     .filter(|(_, attention)| *attention != RESERVATIONS_RELEASED)
                     .map(|(one, _)| one.clone()),
             );
-            // SPC-4 5.13.11.2.6: the caller's own queued commands go too when its key is the victim's.
+            // SPC-4 5.13.11.2.6: preempting the caller's own key also aborts its queued commands.
             if asked.victim.is_none_or(|victim| victim == own.key) {
                 effects.aborted.push(own);
             }
@@ -92,7 +92,7 @@ impl Persistent {
         Ok(effects)
     }
 
-    /// SPC-4 5.13.11.2.4.3: an uninterrupted series of actions.
+    /// Atomically transfers the reservation to the caller (SPC-4 5.13.11.2.4.3).
     fn take_over(
         &mut self,
         own: &Registrant,
@@ -115,7 +115,7 @@ impl Persistent {
         Ok(effects)
     }
 
-    /// SPC-4 5.13.11.2.5: registrations go, the reservation stays with whom it is.
+    /// Removes the victim's registrations without taking the reservation (SPC-4 5.13.11.2.5).
     fn remove_registrations(
         &mut self,
         own: &Registrant,

@@ -1,16 +1,19 @@
 //! REGISTER and REGISTER AND IGNORE EXISTING KEY (SPC-4 5.13.7 and 5.13.11.2.3).
 //!
-//! | nexus | reservation key | service action key | what happens |
+//! | nexus | reservation key | service action key | result |
 //! |---|---|---|---|
 //! | unregistered | not 0 (REGISTER only) | any | conflict |
-//! | unregistered | 0 | 0 | GOOD, nothing |
-//! | unregistered | 0 | not 0 | registered, with those of SPEC_I_PT, all or none; 05/26/00 if one of them is already |
-//! | registered | another (REGISTER only) | any | conflict |
-//! | registered | its own | 0 | unregistered; what it held is released |
-//! | registered | its own | not 0 | its key is replaced; what it holds it keeps |
+//! | unregistered | 0 | 0 | GOOD, no change |
+//! | unregistered | 0 | not 0 | registered |
+//! | registered | wrong (REGISTER only) | any | conflict |
+//! | registered | its own | 0 | unregistered; its reservation is released |
+//! | registered | its own | not 0 | key replaced; its reservation is kept |
 //!
-//! With ALL_TG_PT one registration stands for the initiator port through every target port; it replaces
-//! those that the port had one by one, and goes as a whole.
+//! The ports listed with SPEC_I_PT are registered atomically with the caller. If one is already
+//! registered, the command fails with 05/26/00.
+//!
+//! With ALL_TG_PT, one registration covers the initiator port on every target port. It replaces the
+//! port's individual registrations, and is removed as a whole.
 
 use super::release::attend_release;
 use super::{Effects, Held, Persistent, REGISTRATIONS_MAX, Registrant, Surroundings};
@@ -20,10 +23,10 @@ use crate::logical_unit::refused::Refused;
 use crate::reservation::Key;
 use crate::wire::transport_id::TransportId;
 
-/// The parameters.
+/// The parameters of REGISTER.
 #[derive(Clone, Debug)]
 pub(in crate::logical_unit) struct Register {
-    /// REGISTER AND IGNORE EXISTING KEY: `existing` says nothing.
+    /// REGISTER AND IGNORE EXISTING KEY: `existing` is ignored.
     pub(in crate::logical_unit) ignore_existing: bool,
     /// RESERVATION KEY.
     pub(in crate::logical_unit) existing: Option<Key>,
@@ -116,9 +119,9 @@ impl Persistent {
         Ok(Effects::default())
     }
 
-    /// The other nexuses that SPEC_I_PT asks to register.
+    /// Returns the additional nexuses that SPEC_I_PT registers.
     ///
-    /// SPC-4 5.13.7, table 67: one that is registered already is an error, and nobody is registered.
+    /// SPC-4 5.13.7, table 67: if one is already registered, the whole command fails.
     fn specified(
         &self,
         nexus: &Nexus,
@@ -157,8 +160,8 @@ impl Persistent {
         Ok(new)
     }
 
-    /// Adds one. With ALL_TG_PT it takes the place of those that the initiator port had one by one,
-    /// and what one of those held.
+    /// Adds a registration. With ALL_TG_PT, it replaces the initiator port's individual
+    /// registrations and inherits any reservation that they held.
     pub(super) fn add(&mut self, new: Registrant) -> Result<(), Refused> {
         let replaced = |one: &Registrant| !new.again && new.covers(&one.nexus) && !one.orphaned;
         if let Some(held) = &mut self.held
@@ -228,7 +231,7 @@ impl Persistent {
     }
 }
 
-/// The nexus that an entry of SPEC_I_PT stands for, in a command that came through this one.
+/// Resolves a SPEC_I_PT entry to a nexus, for a command received on the nexus `through`.
 fn listed(port: &TransportId, through: &Nexus, around: &Surroundings<'_>) -> Nexus {
     let at = |target_port| Nexus::new(port.clone(), target_port);
     let mut anywhere = (1..=around.target_ports).map(at);

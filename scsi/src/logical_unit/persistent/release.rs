@@ -1,4 +1,4 @@
-//! RELEASE (SPC-4 5.13.11.2.2), and who hears of a reservation that is given up.
+//! RELEASE (SPC-4 5.13.11.2.2), and the attentions that a release raises.
 
 use super::{Effects, Persistent, Surroundings};
 use crate::logical_unit::attention::RESERVATIONS_RELEASED;
@@ -39,7 +39,7 @@ impl Persistent {
     }
 }
 
-/// 2A/04 for every registrant but the one that gave the reservation up, where its type admitted them.
+/// Raises 2A/04 for all other registrants, if the reservation type gave them access.
 pub(super) fn attend_release(
     persistent: &Persistent,
     kind: ReservationType,
@@ -53,7 +53,8 @@ pub(super) fn attend_release(
         around.has(Difference::ReleaseAttentionsReversed),
     ) {
         (true, _) if around.has(Difference::UnregisterAlwaysAttends) => true,
-        // The last of all registrants leaves nobody to hear.
+        // Under All Registrants, only the last unregistration releases, so no registrant is left to
+        // notify.
         (true, _) | (false, false) => kind.admits_registrants(),
         (false, true) => !kind.admits_registrants(),
     };

@@ -1,4 +1,5 @@
-//! REGISTER AND MOVE (SPC-4 5.13.8): the holder registers another nexus and hands it the reservation.
+//! REGISTER AND MOVE (SPC-4 5.13.8): the holder registers another nexus and hands it the
+//! reservation.
 
 use super::{Effects, Held, Persistent, Registrant, Surroundings};
 use crate::logical_unit::behaviour::Difference;
@@ -6,7 +7,7 @@ use crate::logical_unit::nexus::Nexus;
 use crate::logical_unit::refused::Refused;
 use crate::reservation::{Key, ReservationType};
 
-/// The parameters.
+/// The parameters of REGISTER AND MOVE.
 #[derive(Clone, Debug)]
 pub(in crate::logical_unit) struct Relocate {
     /// RESERVATION KEY.
@@ -40,7 +41,7 @@ impl Persistent {
             asked.new.ok_or(Refused::LIST_FIELD)?;
             self.check_destination(nexus, asked, around)?;
         }
-        // A holder of an all registrants type cannot hand over what all have.
+        // An All Registrants reservation cannot be moved, since every registrant holds it.
         let shared = self.kind().is_some_and(ReservationType::all_registrants);
         if self.held.is_some() && (shared || !self.is_holder(nexus)) {
             return Err(Refused::Conflict);
@@ -84,7 +85,7 @@ impl Persistent {
         Ok(Effects::default())
     }
 
-    /// The destination must be another initiator port, behind a target port that there is.
+    /// Checks that the destination is another initiator port, on an existing target port.
     fn check_destination(
         &self,
         nexus: &Nexus,
@@ -101,7 +102,7 @@ impl Persistent {
         Ok(())
     }
 
-    /// As tgt does it.
+    /// Implements tgt's variant, in which the destination must already be registered.
     fn relocate_to_registrant(
         &mut self,
         nexus: &Nexus,

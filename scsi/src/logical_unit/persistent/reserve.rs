@@ -7,7 +7,8 @@ use crate::logical_unit::refused::Refused;
 use crate::reservation::{Key, ReservationType};
 
 impl Persistent {
-    /// `kind` is `None` for a type that is not one; `lu_scope` says that the scope is the logical unit.
+    /// Performs RESERVE. `kind` is `None` for an invalid type, and `lu_scope` is whether the scope
+    /// is the logical unit.
     pub(in crate::logical_unit) fn reserve(
         &mut self,
         nexus: &Nexus,

@@ -1,15 +1,15 @@
-//! What a completion means as an answer to a verb.
+//! Maps a command's completion to the outcome of an operation.
 //!
-//! | completion | answer |
+//! | completion | `Answer` |
 //! |---|---|
 //! | GOOD, CONDITION MET | `Done` |
-//! | RESERVATION CONFLICT | `Conflict`, the holder not looked up |
+//! | RESERVATION CONFLICT | `Conflict`, without looking up the holder |
 //! | CHECK CONDITION, Unit Attention | `Attention` (a read drains it instead) |
 //! | CHECK CONDITION, 05/20/00 | `Unsupported` |
-//! | the same, 05/24/00 at the service action of a verb that a disk may lack | `Unsupported` |
-//! | CHECK CONDITION otherwise; BUSY, TASK SET FULL, … | `Refused` |
-//! | no status: not sent | `NotSent` |
-//! | no status: sent | `OutcomeUnknown` |
+//! | CHECK CONDITION, 05/24/00 for an optional service action | `Unsupported` |
+//! | any other CHECK CONDITION; BUSY, TASK SET FULL, … | `Refused` |
+//! | no status, not sent | `NotSent` |
+//! | no status, sent | `OutcomeUnknown` |
 
 use crate::device::{Completion, DeviceError, ResetError};
 use crate::reservation::{Answer, Refusal, Reply, Uncertainty, Verb};
@@ -23,7 +23,7 @@ pub(super) const INVALID_FIELD_IN_CDB: Sense = Sense::new(0x05, 0x24, 0x00);
 /// LOGICAL UNIT COMMUNICATION FAILURE.
 const COMMUNICATION_FAILURE: Sense = Sense::new(0x02, 0x08, 0x00);
 
-/// The answer to a verb that ended so.
+/// Maps a command's result to an `Answer`.
 pub(super) fn answer_of(verb: &Verb, ended: Result<Completion, DeviceError>) -> Answer {
     let completion = match ended {
         Ok(completion) => completion,
@@ -53,7 +53,7 @@ fn sense_answer(verb: &Verb, sense: Sense) -> Answer {
     }
 }
 
-/// The service actions that disks with persistent reservations are known to lack.
+/// Returns whether some disks with persistent reservations are known to lack this service action.
 fn may_be_lacking(verb: &Verb) -> bool {
     matches!(
         verb,
@@ -61,14 +61,14 @@ fn may_be_lacking(verb: &Verb) -> bool {
     )
 }
 
-/// Does the field pointer, if there is one, show the SERVICE ACTION?
+/// Returns whether the field pointer is absent or points at SERVICE ACTION.
 fn is_about_the_action(sense: &Sense) -> bool {
     sense
         .field
         .is_none_or(|field| field.in_cdb && field.byte == 1)
 }
 
-/// The answer when no status arrived.
+/// Maps a failure without a status to an `Answer`.
 pub(super) fn error_answer(error: DeviceError) -> Answer {
     match error {
         DeviceError::NotSent(unsent) => Answer::NotSent(unsent),
@@ -77,19 +77,19 @@ pub(super) fn error_answer(error: DeviceError) -> Answer {
     }
 }
 
-/// The answer to a reset, or to CLEAR TASK SET.
+/// Maps the result of a reset or CLEAR TASK SET to an `Answer`.
 pub(super) fn reset_answer(ended: Result<(), ResetError>) -> Answer {
     match ended {
         Ok(()) => Answer::Done(Reply::Good),
         Err(ResetError::Unsupported) => Answer::Unsupported,
         Err(ResetError::Refused(why)) => Answer::Refused(Refusal::Function(why)),
-        // Part of it may have happened.
+        // The reset may have partly taken effect.
         Err(ResetError::Failed(why)) => Answer::OutcomeUnknown(Uncertainty::Transport(why)),
         Err(ResetError::Device(error)) => error_answer(error),
     }
 }
 
-/// What an operator should know about a refusal that its own words hide.
+/// Returns a hint for the operator if the refusal's sense data obscures its likely cause.
 #[must_use]
 pub fn hint(verb: &Verb, refusal: &Refusal) -> Option<&'static str> {
     let Refusal::Sense(sense) = refusal else {

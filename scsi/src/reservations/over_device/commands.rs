@@ -1,18 +1,18 @@
-//! The table: which command each verb is, field by field.
+//! Maps reservation operations to SCSI commands.
 //!
-//! | verb | command | RESERVATION KEY | SERVICE ACTION KEY | type |
+//! | operation | command | RESERVATION KEY | SERVICE ACTION KEY | type |
 //! |---|---|---|---|---|
-//! | REGISTER | PR OUT 00h | the key that is registered, or 0 | the new key, or 0 | |
+//! | REGISTER | PR OUT 00h | the registered key, or 0 | the new key, or 0 | |
 //! | REGISTER AND IGNORE | PR OUT 06h | | the new key, or 0 | |
-//! | RESERVE | PR OUT 01h | own | | wanted |
+//! | RESERVE | PR OUT 01h | own | | requested |
 //! | RELEASE | PR OUT 02h | own | | held |
 //! | CLEAR | PR OUT 03h | own | | |
-//! | PREEMPT | PR OUT 04h | own | the victim's, or 0 | wanted |
-//! | PREEMPT AND ABORT | PR OUT 05h | own | the victim's, or 0 | wanted |
-//! | REGISTER AND MOVE | PR OUT 07h, its own list | own | the destination's | |
-//! | REPLACE LOST | PR OUT 08h | own, or 0 | the new key | wanted |
+//! | PREEMPT | PR OUT 04h | own | the victim's, or 0 | requested |
+//! | PREEMPT AND ABORT | PR OUT 05h | own | the victim's, or 0 | requested |
+//! | REGISTER AND MOVE | PR OUT 07h, its own list format | own | the destination's | |
+//! | REPLACE LOST | PR OUT 08h | | the new key | requested |
 //!
-//! What a row leaves empty travels as zero. (SPC-4 tables 173 and 175.)
+//! Empty fields are sent as zero (SPC-4 tables 173 and 175).
 
 use crate::reservation::{Key, RegisterOptions, ReservationType, Verb};
 use crate::wire::cdb::{Command, PrOutAction};
@@ -25,7 +25,7 @@ pub(super) struct PrOut {
     pub(super) list: Vec<u8>,
 }
 
-/// The command that this verb is; `None` for the verbs that are not PERSISTENT RESERVE OUT.
+/// Returns the PERSISTENT RESERVE OUT command for `verb`, or `None` if it uses another command.
 pub(super) fn pr_out(verb: &Verb) -> Option<PrOut> {
     Some(match verb {
         Verb::Register {

@@ -1,19 +1,19 @@
-//! The verbs over any [`Device`]: SCSI commands, and what their answers mean.
+//! Reservation operations as SCSI commands over any [`Device`].
 //!
 //! ```text
 //!   Verb ──commands──> CDB, list ──Device──> Completion ──answer──> Answer
-//!   ReadState ────────> read_state: as many reads as it takes to know one whole state
+//!   ReadState ────────> read_state: repeats reads until the state is consistent
 //!   ReadCapabilities ─> probe
 //! ```
 //!
 //! Invariants:
-//! * a verb that changes something is one command, sent once; the one exception is RESERVE and RELEASE of
-//!   SPC-2, whose 10-byte form, when the disk refuses it as unknown, is followed by the 6-byte form;
-//! * a read drains at most [`ATTENTIONS_MAX`] attentions and reports each of them;
-//! * what the disk showed it can or cannot do is remembered in the capabilities.
+//! * A mutating operation is one command, sent once. The exception is SPC-2 RESERVE and RELEASE,
+//!   which fall back to the 6-byte form if the 10-byte form is unsupported.
+//! * A read drains at most [`ATTENTIONS_MAX`] attentions and reports each of them.
+//! * Observed support for a feature, or its absence, is recorded in the capabilities.
 //!
-//! Never does: retry a change, look up the holder after a conflict, read a clock. The bound is given to
-//! each command; a bound on a read as a whole is kept around it, by `device::bounded`.
+//! This module never retries a change, looks up the holder after a conflict, or reads a clock. The
+//! timeout applies to each command; `device::bounded` enforces it for a whole read.
 
 mod answer;
 mod commands;
@@ -33,26 +33,27 @@ use crate::wire::cdb::Command;
 use answer::{answer_of, reset_answer};
 use std::time::Duration;
 
-/// The most attentions that one read drains: a nexus queues one for each kind of event, and few kinds exist.
+/// Maximum number of attentions that one read drains. A nexus queues one per kind of event, and
+/// there are few kinds.
 pub const ATTENTIONS_MAX: usize = 8;
 
-/// Which RESERVE and RELEASE of SPC-2 the disk has.
+/// The CDB length of SPC-2 RESERVE and RELEASE that the disk supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Spc2Form {
     Ten,
     Six,
 }
 
-/// Whether REPORT SUPPORTED OPERATION CODES is to be asked.
+/// Whether REPORT SUPPORTED OPERATION CODES still needs to be sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Opcodes {
     Unasked,
-    /// Only of a disk without persistent reservations, which may have those of SPC-2.
+    /// Sent only to a disk without persistent reservations, to check for SPC-2 support.
     OnlyWithoutPersistent,
     Asked,
 }
 
-/// The verbs over a device.
+/// Implements reservation operations on a SCSI device.
 #[derive(Debug)]
 pub struct OverDevice<D> {
     device: D,
@@ -61,14 +62,14 @@ pub struct OverDevice<D> {
     opcodes: Opcodes,
 }
 
-/// What a read has met on its way, and the bound that it passes on.
+/// A read's per-command timeout, and the attentions drained so far.
 struct Reading {
     bound: Duration,
     attentions: Vec<Attention>,
 }
 
 impl<D: Device> OverDevice<D> {
-    /// The verbs over this device, of which nothing is known yet.
+    /// Wraps a device whose capabilities are not known yet.
     pub fn new(device: D) -> Self {
         Self {
             device,
@@ -81,8 +82,8 @@ impl<D: Device> OverDevice<D> {
         }
     }
 
-    /// The verbs for an arbiter, which finds out by trying: a disk that has persistent reservations is not
-    /// asked for its operation codes.
+    /// Skips the operation code query on disks with persistent reservations, because an arbiter
+    /// detects support by trying.
     #[must_use]
     pub fn for_an_arbiter(self) -> Self {
         Self {
@@ -91,9 +92,9 @@ impl<D: Device> OverDevice<D> {
         }
     }
 
-    /// Sends one read until it meets no attention.
+    /// Sends a read command, repeating it while it reports attentions.
     ///
-    /// `Err` is any answer but GOOD.
+    /// Returns `Err` for any outcome other than GOOD.
     fn read(
         &mut self,
         verb: &Verb,
@@ -195,7 +196,8 @@ impl<D: Device> OverDevice<D> {
     }
 }
 
-/// A verb that was done is there; one that is unsupported is not; anything else shows nothing.
+/// Records support after a success, and its absence after `Unsupported`. Other outcomes prove
+/// nothing.
 fn learn(support: &mut Support, answer: &Answer) {
     match answer {
         Answer::Done(_) => *support = Support::Yes,

@@ -1,15 +1,17 @@
-//! READ CAPABILITIES: what the disk says of itself, and what its answers show. Reads only.
+//! READ CAPABILITIES: detects a disk's features, using only read commands.
 //!
-//! | asked | tells |
+//! | command | reveals |
 //! |---|---|
 //! | REPORT CAPABILITIES | types, APTPL, ALL_TG_PT, SPEC_I_PT, CRH, REPLACE LOST |
-//! | READ FULL STATUS | whether the state names nexuses; an arbiter is told by its next read of the state |
+//! | READ FULL STATUS | whether the state names nexuses (an arbiter waits for its next read) |
 //! | REPORT SUPPORTED OPERATION CODES | SPC-2 reservations, PREEMPT AND ABORT |
 //!
-//! What a disk is made of does not change under a session: READ FULL STATUS and the operation codes are asked
-//! for once, REPORT CAPABILITIES every time, for PTPL_A is of the last REGISTER.
+//! A disk's features do not change during a session, so READ FULL STATUS and the operation codes
+//! are probed once. REPORT CAPABILITIES is sent every time, because PTPL_A reflects the last
+//! REGISTER.
 //!
-//! What cannot be asked without changing something (resets, CLEAR TASK SET) stays unknown until it is used.
+//! Features that cannot be probed without side effects (resets, CLEAR TASK SET) stay unknown until
+//! they are used.
 
 use super::answer::INVALID_FIELD_IN_CDB;
 use super::read_state::malformed;
@@ -61,11 +63,11 @@ impl<D: Device> OverDevice<D> {
                 self.capabilities.full_status = Support::No;
                 return Ok(());
             }
-            // SPC-3 without this service action: READ FULL STATUS below shows the rest.
+            // An SPC-3 disk may lack this service action. Continue with READ FULL STATUS.
             Err(Answer::Refused(Refusal::Sense(sense))) if sense.is(INVALID_FIELD_IN_CDB) => {}
             Err(answer) => return Err(answer),
         }
-        // An arbiter reads the state next, and finds out by that.
+        // An arbiter reads the state next, which reveals READ FULL STATUS support.
         let found_out_soon = self.opcodes == Opcodes::OnlyWithoutPersistent
             && self.capabilities.persistent == Support::Yes;
         match self.capabilities.full_status {
@@ -77,7 +79,8 @@ impl<D: Device> OverDevice<D> {
     fn probe_opcodes(&mut self, reading: &mut Reading) -> Result<(), Answer> {
         match self.supports(OpcodeQuery::Opcode(0x56), reading)? {
             Support::Yes => self.capabilities.spc2 = Support::Yes,
-            // Whoever does not tell of the ten-byte form does not tell of the other one.
+            // A disk that does not report on the ten-byte form will not report on the six-byte
+            // form.
             Support::Unknown => {}
             Support::No => match self.supports(OpcodeQuery::Opcode(0x16), reading)? {
                 Support::Yes => {
@@ -103,7 +106,7 @@ impl<D: Device> OverDevice<D> {
         Ok(())
     }
 
-    /// What REPORT SUPPORTED OPERATION CODES says of one command.
+    /// Queries one command with REPORT SUPPORTED OPERATION CODES.
     fn supports(&mut self, query: OpcodeQuery, reading: &mut Reading) -> Result<Support, Answer> {
         let mut buffer = vec![0; ALLOCATION_LENGTH_ONE as usize];
         let command = Command::ReportSupportedOperationCodes {
@@ -117,11 +120,11 @@ impl<D: Device> OverDevice<D> {
                 Ok(match OneCommand::parse(arrived).map(|one| one.support) {
                     Ok(CommandSupport::No) => Support::No,
                     Ok(CommandSupport::Standard | CommandSupport::Vendor) => Support::Yes,
-                    // A broken answer to a question of convenience is no reason to give up.
+                    // The query is optional, so a malformed response is not fatal.
                     Ok(CommandSupport::NotTold) | Err(_) => Support::Unknown,
                 })
             }
-            // Most disks of SPC-2 times do not have the command; others refuse the form of the question.
+            // Most SPC-2-era disks lack the command, and others reject this form of query.
             Err(Answer::Unsupported | Answer::Refused(_) | Answer::Conflict { .. }) => {
                 Ok(Support::Unknown)
             }

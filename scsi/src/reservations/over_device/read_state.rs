@@ -1,16 +1,20 @@
-//! READ STATE: as many reads as it takes to know one whole state.
+//! READ STATE: combines reads into one complete, consistent state.
 //!
 //! ```text
-//! READ FULL STATUS ──┬─ a holder, not All Registrants; or nobody registered ────> the state
-//!                    ├─ no holder, or All Registrants ─ READ RESERVATION ─┬ same generation, agrees > the state
-//!                    │                                                    └ else: from the beginning
-//!                    └─ the disk does not have it, or more than it can carry
-//!                                                 ─ READ KEYS ─ READ RESERVATION ─ (the same)
+//! READ FULL STATUS
+//!   ├─ a holder (not All Registrants), or no registrations ─> done
+//!   ├─ no holder, or All Registrants ─> READ RESERVATION
+//!   └─ unsupported, or list too long ─> READ KEYS ─> READ RESERVATION
+//!
+//! READ RESERVATION
+//!   ├─ same generation, and consistent ─> done
+//!   └─ otherwise ─> start again
 //! ```
 //!
-//! Invariants: a list is whole (asked for again with more room until it is); the parts are of one
-//! PRGENERATION, or everything is read again, at most [`READS_MAX`] times, and then it is an error.
-//! RESERVE and RELEASE do not count the generation up, so the holder is as new as the last read.
+//! Invariants: each list is complete, since a truncated one is read again with a larger buffer. All
+//! parts have the same PRGENERATION; otherwise the read restarts, and fails after [`READS_MAX`]
+//! attempts. RESERVE and RELEASE do not increment the generation, so the holder is current as of
+//! the last read.
 
 use super::answer::INVALID_FIELD_IN_CDB;
 use super::{OverDevice, Reading};
@@ -22,11 +26,12 @@ use crate::wire::persistent_in::{
     FIRST_ALLOCATION, FullStatus, HeldReservation, RegisteredKeys, next_allocation,
 };
 
-/// How often the state is read from the beginning when it changes meanwhile: registrations change when
-/// nodes start and die, not in a steady stream.
+/// Maximum number of attempts to read a changing state. A few suffice, because registrations change
+/// only when nodes start or fail.
 pub(super) const READS_MAX: usize = 3;
 
-/// How often one list is asked for: the room at least doubles, so this is never reached by an honest disk.
+/// Maximum number of attempts to read one list. The buffer at least doubles each time, so a correct
+/// disk never reaches this limit.
 const QUESTIONS_MAX: usize = 6;
 
 impl<D: Device> OverDevice<D> {
@@ -43,7 +48,7 @@ impl<D: Device> OverDevice<D> {
         ))
     }
 
-    /// One try; `None` when the parts did not belong together.
+    /// Makes one attempt. Returns `None` if the parts are inconsistent.
     fn read_once(
         &mut self,
         last: bool,
@@ -59,7 +64,7 @@ impl<D: Device> OverDevice<D> {
             Some(full) => full.into_state(),
             None => self.read_keys(reading)?,
         };
-        // Who holds is registered (SPC-4 5.13.1): where nobody is, nobody holds.
+        // A holder is always registered (SPC-4 5.13.1), so there is no reservation.
         if names_nexuses && state.registrations.is_empty() {
             return Ok(Some(state));
         }
@@ -68,13 +73,14 @@ impl<D: Device> OverDevice<D> {
             return Ok(Some(state));
         }
         let held = self.read_pr_in(PrInAction::ReadReservation, reading, HeldReservation::parse)?;
-        // Some disks leave the generation out of an answer that has nothing else to tell.
+        // Some disks omit the generation if nothing is reserved.
         let silent = held.reservation.is_none() && held.generation == 0;
         if held.generation != state.generation && !silent {
             return Ok(None);
         }
         if names_nexuses && held.reservation != told {
-            // Reserved or released between the two reads; or, in the end, a disk without R_HOLDER.
+            // A RESERVE or RELEASE came between the two reads. On the last attempt, assume instead
+            // that the disk does not set R_HOLDER.
             return Ok(last.then(|| without_holder_marks(state, &held)));
         }
         Ok(Some(PersistentState {
@@ -83,8 +89,9 @@ impl<D: Device> OverDevice<D> {
         }))
     }
 
-    /// `None` when the disk does not have it, and when its list is longer than can be asked for: some hundred registrants
-    /// fill it, and their keys alone take a tenth of the room.
+    /// Sends READ FULL STATUS. Returns `None` if it is unsupported or its list exceeds the maximum
+    /// allocation length. Several hundred registrants reach that limit, while their keys alone need
+    /// a tenth of the space.
     pub(super) fn read_full_status(
         &mut self,
         reading: &mut Reading,
@@ -117,7 +124,7 @@ impl<D: Device> OverDevice<D> {
         })
     }
 
-    /// One PERSISTENT RESERVE IN whose answer must fit.
+    /// Sends a PERSISTENT RESERVE IN, and fails if the response cannot fit.
     fn read_pr_in<T>(
         &mut self,
         action: PrInAction,
@@ -132,8 +139,8 @@ impl<D: Device> OverDevice<D> {
         })
     }
 
-    /// One PERSISTENT RESERVE IN, asked again with more room until the answer is whole; `None` when there is no more room
-    /// to ask with.
+    /// Sends a PERSISTENT RESERVE IN with a growing buffer until the response is complete. Returns
+    /// `None` if the buffer cannot grow any further.
     fn read_list<T>(
         &mut self,
         action: PrInAction,
@@ -175,7 +182,7 @@ impl<D: Device> OverDevice<D> {
     }
 }
 
-/// The state with the reservation that READ RESERVATION tells, where the full status marks other holders.
+/// Takes the reservation from READ RESERVATION, and clears the contradicting R_HOLDER flags.
 fn without_holder_marks(mut state: PersistentState, held: &HeldReservation) -> PersistentState {
     for registration in &mut state.registrations {
         registration.holder = None;

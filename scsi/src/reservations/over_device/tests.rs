@@ -1,4 +1,4 @@
-//! What is sent for each verb, and what is made of each answer.
+//! Tests the commands sent for each operation, and the handling of responses.
 
 use super::*;
 use crate::device::DeviceError;
@@ -31,14 +31,14 @@ fn asked(asked: &Asked) -> Vec<String> {
     asked.lock().unwrap().clone()
 }
 
-/// What one verb sends to a disk that says GOOD to everything.
+/// Returns the commands that `verb` sends to a disk that always returns GOOD.
 fn sent(verb: &Verb) -> String {
     let (mut disk, log) = disk([Say::Good(Vec::new())]);
     assert_eq!(disk.perform(verb, BOUND).answer, Answer::Done(Reply::Good));
     asked(&log).join("; ")
 }
 
-/// What one verb makes of one answer.
+/// Returns the outcome of `verb` for a scripted response.
 fn answered(verb: &Verb, say: Say) -> Answer {
     disk([say]).0.perform(verb, BOUND).answer
 }
@@ -593,7 +593,7 @@ fn the_probe_asks_without_changing_anything_and_remembers_the_answers() {
     let asked_so_far = asked(&log);
     assert_eq!(asked_so_far[0], "5e 02 00 00 00 00 00 00 08 00");
     assert_eq!(asked_so_far[4], "a3 0c 02 5f 00 05 00 00 02 00 00 00");
-    // It learned that only the six-byte RESERVE is there.
+    // The probe has detected that only the six-byte RESERVE is supported.
     disk.perform(&Verb::Spc2Reserve, BOUND);
     assert_eq!(asked(&log).last().unwrap(), "16 00 00 00 00 00");
 }
@@ -623,7 +623,7 @@ fn for_an_arbiter_operation_codes_are_asked_only_where_there_is_nothing_better()
             sent.iter().filter(|cdb| cdb.starts_with(start)).count()
         };
         assert_eq!(sent("a3 0c"), expected);
-        // The state is read next, and tells whether the disk has it.
+        // READ FULL STATUS is left to the next read of the state.
         assert_eq!(sent("5e 03"), 0);
     }
 }

@@ -14,7 +14,7 @@ pub enum PrInAction {
 }
 
 impl PrInAction {
-    /// All four, by code.
+    /// All actions, ordered by code.
     pub const ALL: [Self; 4] = [
         Self::ReadKeys,
         Self::ReadReservation,
@@ -68,14 +68,14 @@ pub enum PrOutAction {
     PreemptAndAbort,
     /// REGISTER AND IGNORE EXISTING KEY.
     RegisterAndIgnoreExistingKey,
-    /// REGISTER AND MOVE: the one with a parameter list of its own.
+    /// REGISTER AND MOVE, which has its own parameter list format.
     RegisterAndMove,
     /// REPLACE LOST RESERVATION.
     ReplaceLostReservation,
 }
 
 impl PrOutAction {
-    /// All nine, by code.
+    /// All actions, ordered by code.
     pub const ALL: [Self; 9] = [
         Self::Register,
         Self::Reserve,

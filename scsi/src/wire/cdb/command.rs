@@ -1,14 +1,14 @@
 //! Commands as values.
 //!
 //! Invariants:
-//! * each variant has only fields that fit its CDB, so that [`Command::cdb`] cannot fail (a PR OUT scope
-//!   and type are four bits each; higher bits are not sent);
-//! * an operation code that is not known is a value, not an error, for a device server has its own answer
-//!   to it (20/00).
+//! * Each variant has only fields that fit its CDB, so [`Command::cdb`] cannot fail. PR OUT's scope
+//!   and type are four bits each; higher bits are not sent.
+//! * An unknown operation code is a value rather than an error, because a device server has a
+//!   specific response for it (20/00).
 
 use super::{PrInAction, PrOutAction, opcode};
 
-/// Blocks of the medium, in the form of the CDB that carries them.
+/// A range of blocks, in one of the two CDB forms.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum BlockRange {
     /// The 10-byte form.
@@ -28,7 +28,8 @@ pub enum BlockRange {
 }
 
 impl BlockRange {
-    /// The range in the 10-byte form where it fits, for every disk has that one; else in the 16-byte form.
+    /// Creates a range in the 10-byte form, which every disk supports, or in the 16-byte form if
+    /// necessary.
     #[must_use]
     pub fn new(lba: u64, blocks: u32) -> Self {
         match (u32::try_from(lba), u16::try_from(blocks)) {
@@ -46,7 +47,7 @@ impl BlockRange {
         }
     }
 
-    /// How many blocks. For SYNCHRONIZE CACHE zero means "to the end of the medium".
+    /// Returns the number of blocks. For SYNCHRONIZE CACHE, zero means "to the end of the medium".
     #[must_use]
     pub const fn blocks(self) -> u32 {
         match self {
@@ -63,7 +64,7 @@ pub struct Access {
     pub protect: u8,
     /// DPO: unlikely to be read again soon.
     pub dpo: bool,
-    /// FUA: from, or onto, the medium itself, not a volatile cache.
+    /// FUA: access the medium directly, bypassing any volatile cache.
     pub fua: bool,
 }
 
@@ -89,7 +90,7 @@ pub struct ModePages {
     pub subpage: u8,
 }
 
-/// What REPORT SUPPORTED OPERATION CODES is asked about (SPC-4 6.35, REPORTING OPTIONS).
+/// The commands that REPORT SUPPORTED OPERATION CODES queries (SPC-4 6.35, REPORTING OPTIONS).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum OpcodeQuery {
     /// 000b: every command.
@@ -141,50 +142,51 @@ pub enum Command {
     Release10,
     /// PERSISTENT RESERVE IN (SPC-4 6.15).
     PersistentReserveIn {
-        /// What to read.
+        /// The service action.
         action: PrInAction,
         /// ALLOCATION LENGTH, in bytes.
         allocation_length: u16,
     },
     /// PERSISTENT RESERVE OUT (SPC-4 6.16).
     PersistentReserveOut {
-        /// What to do.
+        /// The service action.
         action: PrOutAction,
         /// SCOPE, four bits; 0 is the logical unit, the only one that is not obsolete.
         scope: u8,
-        /// TYPE, four bits, as it stands: bad ones are the device server's to refuse.
+        /// TYPE, four bits. Validation is left to the device server.
         kind: u8,
         /// PARAMETER LIST LENGTH, in bytes.
         parameter_list_length: u32,
     },
     /// READ (10) or (16) (SBC-3 5.11, 5.13).
     Read {
-        /// Which blocks.
+        /// The blocks to read.
         range: BlockRange,
-        /// How.
+        /// The cache and protection flags.
         access: Access,
     },
     /// WRITE (10) or (16) (SBC-3 5.33, 5.35).
     Write {
-        /// Which blocks.
+        /// The blocks to write.
         range: BlockRange,
-        /// How.
+        /// The cache and protection flags.
         access: Access,
     },
     /// SYNCHRONIZE CACHE (10) or (16) (SBC-3 5.26, 5.27).
     SynchronizeCache {
-        /// Which blocks; a count of zero is "to the end".
+        /// The blocks to flush. A count of zero means "to the end".
         range: BlockRange,
-        /// IMMED: answer before it is done.
+        /// IMMED: respond before the flush completes.
         immediate: bool,
     },
-    /// COMPARE AND WRITE (SBC-3 5.2): the data-out holds the blocks to compare, then those to write.
+    /// COMPARE AND WRITE (SBC-3 5.2): the data-out holds the blocks to compare, then those to
+    /// write.
     CompareAndWrite {
         /// LOGICAL BLOCK ADDRESS.
         lba: u64,
         /// NUMBER OF LOGICAL BLOCKS.
         blocks: u8,
-        /// How.
+        /// The cache and protection flags.
         access: Access,
     },
     /// READ CAPACITY (10) (SBC-3 5.15).
@@ -203,7 +205,7 @@ pub enum Command {
     },
     /// REPORT SUPPORTED OPERATION CODES (SPC-4 6.35).
     ReportSupportedOperationCodes {
-        /// What is asked about.
+        /// The commands to report on.
         query: OpcodeQuery,
         /// RCTD: with command timeouts.
         timeouts: bool,
@@ -212,29 +214,29 @@ pub enum Command {
     },
     /// MODE SENSE (6) (SPC-4 6.13).
     ModeSense6 {
-        /// Which pages.
+        /// The requested pages.
         pages: ModePages,
         /// ALLOCATION LENGTH, in bytes.
         allocation_length: u8,
     },
     /// MODE SENSE (10) (SPC-4 6.14).
     ModeSense10 {
-        /// Which pages.
+        /// The requested pages.
         pages: ModePages,
         /// LLBAA: long block descriptors are understood.
         long_lba_accepted: bool,
         /// ALLOCATION LENGTH, in bytes.
         allocation_length: u16,
     },
-    /// A command that is not known here.
+    /// An unknown command.
     Unknown {
-        /// Its operation code.
+        /// The operation code.
         opcode: u8,
     },
 }
 
 impl Command {
-    /// Its OPERATION CODE.
+    /// Returns the OPERATION CODE.
     #[must_use]
     pub const fn opcode(&self) -> u8 {
         match self {
@@ -265,7 +267,8 @@ impl Command {
         }
     }
 
-    /// The name as the standards spell it; for persistent reservations that of the service action.
+    /// Returns the command's name in the standards or, for persistent reservations, the service
+    /// action's.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {

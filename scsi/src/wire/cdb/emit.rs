@@ -1,10 +1,10 @@
-//! Commands to CDB bytes.
+//! Encodes commands as CDBs.
 
 use super::{Access, BlockRange, Cdb, Command, ModePages, OpcodeQuery, length_of, opcode};
 use crate::wire::bytes::{flag, put};
 
 impl Command {
-    /// The CDB that says this command.
+    /// Encodes the command as a CDB.
     #[must_use]
     pub fn cdb(&self) -> Cdb {
         let mut cdb = Cdb {
@@ -12,7 +12,7 @@ impl Command {
             length: 0,
         };
         let opcode = self.opcode();
-        // A vendor-specific or variable-length command is not known here; 16 bytes hold its code.
+        // The length of a vendor-specific or variable-length CDB is unknown, so use 16 bytes.
         let length = length_of(opcode).unwrap_or(16);
         cdb.bytes[0] = opcode;
         cdb.length = u8::try_from(length).unwrap_or(16);
@@ -20,7 +20,7 @@ impl Command {
         cdb
     }
 
-    /// Everything but the operation code, into a zeroed CDB of the right length.
+    /// Writes all fields except the operation code into a zeroed CDB of the right length.
     fn emit_fields(&self, cdb: &mut [u8]) {
         match *self {
             Self::TestUnitReady

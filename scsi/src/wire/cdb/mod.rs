@@ -1,4 +1,4 @@
-//! Command descriptor blocks (SPC-4 4.2.5): the bytes, and the commands that they say.
+//! Command descriptor blocks (SPC-4 4.2.5) and the commands that they encode.
 
 mod action;
 mod command;
@@ -31,15 +31,15 @@ impl Cdb {
         Some(Self { bytes, length })
     }
 
-    /// The CDB at the start of a field that is padded to a fixed size, as iSCSI (16 bytes) and the
-    /// qemu pr-helper carry it: cut to the length that the operation code asks for.
+    /// Extracts a CDB from a fixed-size padded field, as used by iSCSI (16 bytes) and QEMU's
+    /// pr-helper. The operation code determines the length.
     #[must_use]
     pub fn from_padded(field: &[u8]) -> Option<Self> {
         let length = length_of(*field.first()?).unwrap_or(field.len());
         Self::new(field.get(..length)?)
     }
 
-    /// The bytes as they travel.
+    /// Returns the CDB's bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes[..usize::from(self.length)]
@@ -57,7 +57,7 @@ impl std::fmt::Debug for Cdb {
     }
 }
 
-/// The length that the GROUP CODE of an operation code asks for (SPC-4 4.2.5.1); `None` for the
+/// Returns the CDB length for an operation code's GROUP CODE (SPC-4 4.2.5.1), or `None` for the
 /// variable-length, reserved and vendor-specific groups.
 #[must_use]
 pub const fn length_of(opcode: u8) -> Option<usize> {
@@ -70,18 +70,18 @@ pub const fn length_of(opcode: u8) -> Option<usize> {
     }
 }
 
-/// Why a CDB is not a command that is known here.
+/// Why a CDB cannot be parsed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum CdbError {
-    /// No bytes at all, or not as many as the operation code asks for.
+    /// The CDB is empty, or has the wrong length for its operation code.
     #[error("a CDB of {actual} bytes where {expected} are expected")]
     Length {
-        /// What the operation code asks for.
+        /// The length that the operation code requires.
         expected: usize,
-        /// What came.
+        /// The actual length.
         actual: usize,
     },
-    /// A service action that is not known, under an operation code that is.
+    /// A known operation code has an unknown service action.
     #[error("operation code {opcode:02x}h has no service action {service_action:02x}h")]
     ServiceAction {
         /// The operation code.
@@ -89,22 +89,22 @@ pub enum CdbError {
         /// The service action, five bits.
         service_action: u8,
     },
-    /// A field holds what this command does not allow.
+    /// A field has a value that the command does not allow.
     #[error("byte {byte} bit {bit} of the CDB: {name} is not allowed")]
     Field {
-        /// The byte of the field.
+        /// The field's byte offset.
         byte: u8,
         /// The field's most significant bit.
         bit: u8,
-        /// The field, as the standards spell it.
+        /// The field's name in the standards.
         name: &'static str,
     },
 }
 
 impl CdbError {
-    /// The answer of a device server that follows SPC-4: INVALID FIELD IN CDB with a field pointer.
+    /// Returns the sense data that SPC-4 specifies: INVALID FIELD IN CDB with a field pointer.
     ///
-    /// A CDB of the wrong length is refused without a pointer; only a broken transport makes one.
+    /// A wrong length, which only a broken transport can produce, gets no pointer.
     #[must_use]
     pub fn sense(self) -> Sense {
         let pointer = match self {

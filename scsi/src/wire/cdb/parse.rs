@@ -1,8 +1,8 @@
-//! CDB bytes to commands.
+//! Parses CDBs into commands.
 //!
-//! Invariants: reserved bits are never looked at (SPC-4 lets a recipient ignore them), but what would
-//! change the meaning is refused: a service action, form or option that is not known, NACA.
-//! It never checks against a medium (LBA range) nor against reservation rules (scope and type).
+//! Reserved bits are ignored, as SPC-4 allows. Anything that would change a command's meaning is
+//! rejected: NACA, or an unknown service action, form or option. The LBA range and the reservation
+//! scope and type are not validated here.
 
 use super::{
     Access, BlockRange, CdbError, Command, ModePages, OpcodeQuery, PrInAction, PrOutAction,
@@ -11,10 +11,10 @@ use super::{
 use crate::wire::bytes::{be16, be32, be64, bit, byte};
 
 impl Command {
-    /// The command that a CDB says.
+    /// Parses a CDB.
     ///
     /// # Errors
-    /// [`CdbError`], naming the field that is not understood.
+    /// [`CdbError`], which names the invalid field.
     pub fn parse(cdb: &[u8]) -> Result<Self, CdbError> {
         let Some(&operation) = cdb.first() else {
             return Err(CdbError::Length {
@@ -99,14 +99,15 @@ fn checked(
             actual: cdb.len(),
         });
     }
-    // CONTROL is the last byte (SAM-5 5.2). NACA would change what CHECK CONDITION does to the queue.
+    // CONTROL is the last byte (SAM-5 5.2). NACA would change what CHECK CONDITION does to the
+    // queue.
     let control = expected - 1;
     let at = u8::try_from(control).unwrap_or(u8::MAX);
     refuse(bit(cdb, control, 2), at, 2, "NACA")?;
     parse(cdb)
 }
 
-/// An error that names the field, when it holds what is not allowed.
+/// Returns an error that names the field if `bad` is true.
 const fn refuse(bad: bool, byte: u8, bit: u8, name: &'static str) -> Result<(), CdbError> {
     if bad {
         return Err(CdbError::Field { byte, bit, name });
@@ -114,13 +115,13 @@ const fn refuse(bad: bool, byte: u8, bit: u8, name: &'static str) -> Result<(), 
     Ok(())
 }
 
-/// Only the logical-unit form of RESERVE (6) and RELEASE (6): third parties and extents are obsolete.
+/// Rejects the obsolete third-party and extent forms of RESERVE (6) and RELEASE (6).
 fn whole_unit_6(cdb: &[u8]) -> Result<(), CdbError> {
     refuse(bit(cdb, 1, 4), 1, 4, "3RDPTY")?;
     refuse(bit(cdb, 1, 0), 1, 0, "EXTENT")
 }
 
-/// Only the logical-unit form of RESERVE (10) and RELEASE (10).
+/// Accepts only the whole-unit form of RESERVE (10) and RELEASE (10).
 fn whole_unit_10(cdb: &[u8]) -> Result<(), CdbError> {
     refuse(bit(cdb, 1, 4), 1, 4, "3RDPTY")?;
     refuse(bit(cdb, 1, 1), 1, 1, "LONGID")?;
@@ -209,7 +210,7 @@ fn parse_report_supported_operation_codes(cdb: &[u8]) -> Result<Command, CdbErro
     })
 }
 
-/// READ, WRITE and SYNCHRONIZE CACHE keep address and count in the same places.
+/// Reads the address and count, which have the same offsets in READ, WRITE and SYNCHRONIZE CACHE.
 fn block_range(cdb: &[u8]) -> BlockRange {
     if cdb.len() == 10 {
         BlockRange::Ten {

@@ -1,7 +1,7 @@
 use super::*;
 use crate::wire::sense::{FieldPointer, Sense};
 
-/// Command, and the bytes that the standards' tables (and `sg_persist -vv`, `sg_raw`) give for it.
+/// Returns commands with their encodings, taken from the standards, `sg_persist -vv` and `sg_raw`.
 fn vectors() -> Vec<(Command, Vec<u8>)> {
     let range10 = BlockRange::Ten {
         lba: 0x0102_0304,

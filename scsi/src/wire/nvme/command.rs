@@ -1,5 +1,5 @@
-//! The four reservation commands (NVMe Base 2.0, by their names): operation code, the two command dwords
-//! that are theirs, and the data that goes with them.
+//! The four reservation commands (NVMe Base 2.0, sections of the same names): opcode, the two
+//! command-specific dwords, and data.
 //!
 //! ```text
 //! Register 0Dh   CDW10  2-0 RREGA, 3 IEKEY, 31-30 CPTPL          data out 16: CRKEY, NRKEY
@@ -8,8 +8,8 @@
 //! Release  15h   CDW10  2-0 RRELA, 3 IEKEY, 15-8 RTYPE           data out  8: CRKEY
 //! ```
 //!
-//! Invariants: a command cannot be built with a type or action that does not exist; IEKEY is an
-//! operator's bit, never a default.
+//! Invariants: a command cannot be built with an invalid type or action. IEKEY is set only at an
+//! operator's request, never by default.
 
 use super::le64;
 use super::report::ReportForm;
@@ -41,14 +41,14 @@ pub enum RegisterAction {
     Replace,
 }
 
-/// CPTPL: what to do with Persist Through Power Loss, which holds for the namespace.
+/// CPTPL: the change to the namespace-wide Persist Through Power Loss setting.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum PowerLossPersistence {
-    /// 0: leave it.
+    /// 0: no change.
     Keep,
-    /// 2: reservations and registrations end with the power.
+    /// 2: a power loss clears reservations and registrations.
     Clear,
-    /// 3: they survive.
+    /// 3: reservations and registrations survive a power loss.
     Set,
 }
 
@@ -68,7 +68,7 @@ pub enum AcquireAction {
 pub enum ReleaseAction {
     /// 0: release; the type must be the one that is held.
     Release(ReservationType),
-    /// 1: clear: the reservation and all registrations.
+    /// 1: clear the reservation and all registrations.
     Clear,
 }
 
@@ -77,38 +77,39 @@ pub enum ReleaseAction {
 pub enum ReservationCommand {
     /// Reservation Register.
     Register {
-        /// What to do.
+        /// RREGA: the register action.
         action: RegisterAction,
-        /// IEKEY: whatever key this host has now.
+        /// IEKEY: do not check the host's current key.
         ignore_existing: bool,
         /// CPTPL.
         persistence: PowerLossPersistence,
         /// CRKEY: the key that this host has now.
         current: Option<Key>,
-        /// NRKEY: the key that it shall have.
+        /// NRKEY: the new key.
         new: Option<Key>,
     },
     /// Reservation Report.
     Report {
-        /// Which form of host identifiers.
+        /// The host identifier format.
         form: ReportForm,
         /// How many bytes to ask for; rounded down to whole dwords, at least one.
         bytes: u32,
     },
     /// Reservation Acquire.
     Acquire {
-        /// What to do.
+        /// RACQA: the acquire action.
         action: AcquireAction,
         /// RTYPE.
         kind: ReservationType,
         /// CRKEY: the key of this host.
         current: Option<Key>,
-        /// PRKEY: the victim's key; none for a plain acquire, and for all under an All Registrants type.
+        /// PRKEY: the victim's key. `None` for a plain acquire, or to preempt all others under an
+        /// All Registrants type.
         victim: Option<Key>,
     },
     /// Reservation Release.
     Release {
-        /// What to do.
+        /// RRELA: the release action.
         action: ReleaseAction,
         /// CRKEY: the key of this host.
         current: Option<Key>,
@@ -176,7 +177,7 @@ impl ReservationCommand {
         }
     }
 
-    /// The data that goes out; `None` for Report, whose data come in.
+    /// Returns the outgoing data, or `None` for Report, which only receives data.
     #[must_use]
     pub fn data_out(&self) -> Option<Vec<u8>> {
         let keys = |keys: &[Option<Key>]| {
@@ -193,8 +194,8 @@ impl ReservationCommand {
         }
     }
 
-    /// The command that these dwords and data say (for traces and for an emulated controller); `None`
-    /// for what is reserved, and for an Acquire or Release with IEKEY, which no host of ours sends.
+    /// Parses a command, for traces and emulated controllers. Returns `None` for reserved values,
+    /// and for Acquire or Release with IEKEY, which we never send.
     #[must_use]
     pub fn parse(opcode: u8, cdw10: u32, cdw11: u32, data_out: &[u8]) -> Option<Self> {
         let key = |at| Key::new(le64(data_out, at));

@@ -1,14 +1,14 @@
-//! Identify data (NVMe Base 2.0 and NVM Command Set 1.0, Identify command): what tells a namespace from
-//! its neighbour, its size, and whether it can reserve.
+//! Identify data (NVMe Base 2.0 and NVM Command Set 1.0, Identify command): a namespace's
+//! identifiers, size and reservation support.
 //!
-//! Invariants: text is what can be printed; a block size that no namespace can have is an error.
+//! Invariants: parsed text is printable, and an impossible block size is an error.
 
 use super::{le16, le32, le64};
 use crate::reservation::{Capabilities, ReservationType, Support, TypeMask};
 use crate::wire::ParameterError;
 use crate::wire::bytes::{array, bit, byte, flag, padded, put, text};
 
-/// Bytes of either structure.
+/// The size of either Identify structure in bytes.
 pub const IDENTIFY_LENGTH: usize = 4096;
 
 /// Offsets in Identify Namespace (CNS 00h).
@@ -46,12 +46,12 @@ const fn rescap_bit(kind: ReservationType) -> u8 {
     kind.nvme_code()
 }
 
-/// Identify Namespace, as far as it matters here.
+/// The relevant fields of Identify Namespace.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct IdentifyNamespace {
     /// NSZE: how many logical blocks.
     pub blocks: u64,
-    /// Bytes of a logical block (LBADS of the format in use).
+    /// The logical block size in bytes (LBADS of the format in use).
     pub block_bytes: u32,
     /// NMIC bit 0: may be attached to several controllers at once.
     pub shared: bool,
@@ -61,9 +61,9 @@ pub struct IdentifyNamespace {
     pub types: TypeMask,
     /// RESCAP bit 7: Ignore Existing Key as of NVMe 1.3.
     pub ignore_existing_key: bool,
-    /// NGUID; zeros: none.
+    /// NGUID, or all zeros if absent.
     pub nguid: [u8; 16],
-    /// EUI64; zeros: none.
+    /// EUI64, or all zeros if absent.
     pub eui64: [u8; 8],
 }
 
@@ -71,7 +71,7 @@ impl IdentifyNamespace {
     /// Parses the structure.
     ///
     /// # Errors
-    /// [`ParameterError`] when it is too short, or the format in use is not one.
+    /// [`ParameterError`] if the data is too short or the active LBA format is invalid.
     pub fn parse(data: &[u8]) -> Result<Self, ParameterError> {
         ParameterError::at_least(IDENTIFY_LENGTH, data)?;
         let types = ReservationType::ALL
@@ -89,7 +89,7 @@ impl IdentifyNamespace {
         })
     }
 
-    /// The structure, with one format.
+    /// Encodes the structure with a single LBA format.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         let mut data = vec![0; IDENTIFY_LENGTH];
@@ -121,7 +121,7 @@ impl IdentifyNamespace {
         (self.eui64 != [0; 8]).then(|| hex(&self.eui64))
     }
 
-    /// Puts what the namespace says into what is known of the disk.
+    /// Records the namespace's capabilities in `known`.
     pub fn tell(&self, known: &mut Capabilities) {
         known.types = Some(self.types);
         known.aptpl_capable = if self.persists_capable {
@@ -132,7 +132,8 @@ impl IdentifyNamespace {
     }
 }
 
-/// LBADS of the format in use. FLBAS bits 3 to 0, and 6 to 5 above them when there are more than 16.
+/// Returns the active format's block size (LBADS). The format index is FLBAS bits 3 to 0, extended
+/// by bits 6 to 5 if there are more than 16 formats.
 fn block_bytes(data: &[u8]) -> Result<u32, ParameterError> {
     let flbas = byte(data, namespace::FLBAS);
     let more = byte(data, namespace::NLBAF) >= 16;
@@ -141,7 +142,7 @@ fn block_bytes(data: &[u8]) -> Result<u32, ParameterError> {
     assert!(index < namespace::LBAF_COUNT_MAX, "six bits count to 63");
     let at = namespace::LBAF + 4 * index;
     let [_, _, shift, _] = le32(data, at).to_le_bytes();
-    // LBADS: 9 (512 bytes) is the least; beyond 64 KiB there is no such device.
+    // LBADS is at least 9 (512 bytes), and no device has blocks larger than 64 KiB.
     if !(9..=16).contains(&shift) {
         return Err(ParameterError::Field {
             at,
@@ -151,7 +152,7 @@ fn block_bytes(data: &[u8]) -> Result<u32, ParameterError> {
     Ok(1 << shift)
 }
 
-/// Identify Controller, as far as it matters here.
+/// The relevant fields of Identify Controller.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct IdentifyController {
     /// SN, without padding.
@@ -189,7 +190,7 @@ impl IdentifyController {
         })
     }
 
-    /// The structure.
+    /// Encodes the structure.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         let mut data = vec![0; IDENTIFY_LENGTH];
@@ -212,7 +213,7 @@ impl IdentifyController {
         data
     }
 
-    /// Puts what the controller says into what is known of the disk.
+    /// Records the controller's capabilities in `known`.
     pub fn tell(&self, known: &mut Capabilities) {
         known.persistent = if self.reservations {
             Support::Yes

@@ -1,14 +1,13 @@
-//! NVMe: reservations, the Identify fields that matter to them, and status codes.
-//! All fields are little-endian.
+//! NVMe reservations, the related Identify fields, and status codes. All fields are little-endian.
 //!
-//! | file | what | NVMe Base 2.0, the part named |
+//! | file | contents | section of NVMe Base 2.0 |
 //! |---|---|---|
-//! | `command` | Reservation Acquire, Register, Release, Report | the commands of these names |
+//! | `command` | Reservation Acquire, Register, Release, Report | same names |
 //! | `report` | Reservation Status data, both forms | Reservation Report command |
-//! | `identify` | Identify Namespace and Controller | Identify command; NVM Command Set, the same |
-//! | `status` | status codes in words | Common Completion Queue Entry, Status Field |
+//! | `identify` | Identify Namespace and Controller | Identify command (also NVM Command Set) |
+//! | `status` | status codes and descriptions | Common Completion Queue Entry, Status Field |
 //!
-//! Invariants: as everywhere in [`super`]; the host's byte order never shows.
+//! The invariants of [`super`] apply, and nothing depends on the host's byte order.
 
 mod command;
 mod identify;

@@ -9,8 +9,8 @@
 //! 24, or 64 when extended: registrants
 //! ```
 //!
-//! Invariants: never more registrants than arrived; a report is whole or an error; a zero key or an
-//! unknown type is an error.
+//! Invariants: only received registrants are parsed. An incomplete report, a zero key or an unknown
+//! type is an error.
 
 use super::{le16, le32, le64};
 use crate::reservation::{
@@ -34,8 +34,8 @@ mod registrant {
     pub(super) const HOLDER: u8 = 0;
 }
 
-/// Which form of the report: EDS of CDW11. A controller that knows 128-bit host identifiers refuses the
-/// wrong one with Host Identifier Inconsistent Format; ask again with the other.
+/// The report format (EDS in CDW11). A controller that supports 128-bit host identifiers rejects
+/// the wrong format with Host Identifier Inconsistent Format; retry with the other.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum ReportForm {
     /// 64-bit host identifiers.
@@ -73,17 +73,17 @@ impl ReportForm {
         }
     }
 
-    /// How many bytes a report of `registrants` has.
+    /// Returns the size in bytes of a report with this many registrants.
     #[must_use]
     pub const fn length(self, registrants: u16) -> usize {
         self.header_length() + self.registrant_length() * registrants as usize
     }
 }
 
-/// A controller of a registered host. A host with several controllers has as many entries.
+/// A controller of a registered host. A host has one entry per controller.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Registrant {
-    /// CNTLID; FFFFh: not one of this subsystem, or not known.
+    /// CNTLID, or FFFFh if the controller is unknown or not in this subsystem.
     pub controller: u16,
     /// RCSTS bit 0: the host holds the reservation.
     pub holder: bool,
@@ -93,7 +93,7 @@ pub struct Registrant {
     pub key: Key,
 }
 
-/// What Reservation Report brings back.
+/// The data returned by Reservation Report.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct ReservationReport {
     /// GEN.
@@ -107,11 +107,12 @@ pub struct ReservationReport {
 }
 
 impl ReservationReport {
-    /// Parses what was read. NVMe reports no residual: bytes that the controller did not write are what
-    /// they were, so the caller zeroes its buffer first.
+    /// Parses a report. NVMe reports no residual and leaves unwritten bytes unchanged, so the
+    /// caller must zero the buffer first.
     ///
     /// # Errors
-    /// [`ParameterError::Incomplete`]: there are more registrants, ask again; else it is broken.
+    /// [`ParameterError::Incomplete`] if a larger buffer is needed. Any other error means that the
+    /// report is malformed.
     pub fn parse(form: ReportForm, arrived: &[u8]) -> Result<Self, ParameterError> {
         ParameterError::at_least(form.header_length(), arrived)?;
         let needed = form.length(le16(arrived, header::REGISTRANTS));
@@ -142,10 +143,10 @@ impl ReservationReport {
         })
     }
 
-    /// The whole report. The short form has no room for the upper half of a host identifier.
+    /// Encodes the full report. The short form drops the upper half of each host identifier.
     #[must_use]
     pub fn emit(&self, form: ReportForm) -> Vec<u8> {
-        // REGSTRNT has 16 bits, and so has CNTLID: a subsystem has no more controllers.
+        // The count fits REGSTRNT, because CNTLID also has 16 bits.
         let count = u16::try_from(self.registrants.len()).unwrap_or(u16::MAX);
         let mut report = vec![0; form.header_length()];
         put(
@@ -175,8 +176,8 @@ impl ReservationReport {
         report
     }
 
-    /// The same as the values that the verbs speak: one registration for each host, for that is what is
-    /// registered.
+    /// Converts the report to a `PersistentState`. NVMe registers hosts, so a host's controllers
+    /// merge into one registration.
     #[must_use]
     pub fn into_state(self) -> PersistentState {
         let mut registrations: Vec<Registration> = Vec::new();

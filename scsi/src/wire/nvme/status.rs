@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// What a command ended with: status code in bits 7 to 0, status code type in bits 10 to 8. Linux hands
-/// out the same bits, with More in bit 13 and Do Not Retry in bit 14.
+/// A command's status: the code in bits 7 to 0, and the code type in bits 10 to 8. Linux returns
+/// the same bits, plus More in bit 13 and Do Not Retry in bit 14.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NvmeStatus(pub u16);
 
@@ -16,7 +16,7 @@ impl NvmeStatus {
     pub const INVALID_FIELD: Self = Self(0x002);
     /// Invalid Namespace or Format.
     pub const INVALID_NAMESPACE: Self = Self(0x00b);
-    /// Command Abort Requested: also how a preempted host's commands end.
+    /// Command Abort Requested. Also the status of a preempted host's commands.
     pub const ABORT_REQUESTED: Self = Self(0x007);
     /// Host Identifier Inconsistent Format: ask for the report in the other form.
     pub const HOST_ID_INCONSISTENT: Self = Self(0x018);
@@ -25,22 +25,22 @@ impl NvmeStatus {
     /// Compare Failure.
     pub const COMPARE_FAILURE: Self = Self(0x285);
 
-    /// Do Not Retry, as Linux hands it out.
+    /// The Do Not Retry bit, as Linux returns it.
     const DO_NOT_RETRY: u16 = 0x4000;
 
-    /// Without the bits that are not type and code, so that it can be compared.
+    /// Returns only the type and code bits, for comparison.
     #[must_use]
     pub const fn code(self) -> Self {
         Self(self.0 & 0x07ff)
     }
 
-    /// The controller says that the same command would fail again.
+    /// Returns whether the controller expects a retry to fail too.
     #[must_use]
     pub const fn do_not_retry(self) -> bool {
         self.0 & Self::DO_NOT_RETRY != 0
     }
 
-    /// The words of the standard; `None` for the codes that a shared namespace is not seen to answer.
+    /// Returns the standard's description, or `None` for codes not seen from shared namespaces.
     #[must_use]
     pub const fn words(self) -> Option<&'static str> {
         Some(match self.code().0 {
@@ -94,7 +94,7 @@ impl NvmeStatus {
     }
 }
 
-/// `reservation conflict (083h)`
+/// Formats the status as, for example, `reservation conflict (083h)`.
 impl fmt::Display for NvmeStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let words = self.words().unwrap_or("NVMe status");

@@ -20,7 +20,8 @@ mod field {
     pub(super) const LENGTH: usize = 8;
 }
 
-/// Where each type stands in the two bytes of the PERSISTENT RESERVATION TYPE MASK (SPC-4 6.15.4).
+/// Returns a type's byte offset and bit in the two-byte PERSISTENT RESERVATION TYPE MASK (SPC-4
+/// 6.15.4).
 const fn mask_bit(kind: ReservationType) -> (usize, u8) {
     match kind {
         ReservationType::WriteExclusive => (field::TYPE_MASK, 1),
@@ -32,7 +33,7 @@ const fn mask_bit(kind: ReservationType) -> (usize, u8) {
     }
 }
 
-/// What the disk says about its persistent reservations.
+/// The persistent reservation capabilities that a disk reports.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct ReportedCapabilities {
     /// RLR_C: REPLACE LOST RESERVATION.
@@ -45,22 +46,22 @@ pub struct ReportedCapabilities {
     pub all_target_ports: bool,
     /// PTPL_C: can persist through power loss.
     pub aptpl_capable: bool,
-    /// PTPL_A: persists now.
+    /// PTPL_A: persistence through power loss is currently enabled.
     pub aptpl_active: bool,
-    /// ALLOW COMMANDS, three bits: which commands pass some reservations.
+    /// ALLOW COMMANDS, three bits: which commands are allowed under certain reservation types.
     pub allow_commands: u8,
     /// The types; `None` when the mask is not valid (TMV=0).
     pub types: Option<TypeMask>,
 }
 
 impl ReportedCapabilities {
-    /// Bytes of the answer.
+    /// The response length in bytes.
     pub const LENGTH: usize = field::LENGTH;
 
-    /// Parses what arrived. The answer has a fixed length, so it can be asked for whole.
+    /// Parses the response data. Its length is fixed, so one request always suffices.
     ///
     /// # Errors
-    /// [`ParameterError`] when it is shorter than its format, or says that it is.
+    /// [`ParameterError`] if the actual or declared length is too short.
     pub fn parse(arrived: &[u8]) -> Result<Self, ParameterError> {
         ParameterError::at_least(field::LENGTH, arrived)?;
         if usize::from(be16(arrived, field::LENGTH_FIELD)) < field::LENGTH {
@@ -86,7 +87,7 @@ impl ReportedCapabilities {
         })
     }
 
-    /// The whole answer.
+    /// Encodes the full response.
     #[must_use]
     pub fn emit(&self) -> [u8; field::LENGTH] {
         let mut bytes = [0; field::LENGTH];
@@ -107,7 +108,7 @@ impl ReportedCapabilities {
         bytes
     }
 
-    /// Puts what the disk says into what is known of it; the rest is left as it is.
+    /// Records the reported capabilities in `known`, leaving the others unchanged.
     pub fn tell(&self, known: &mut Capabilities) {
         let support = |yes| if yes { Support::Yes } else { Support::No };
         known.persistent = Support::Yes;

@@ -1,4 +1,4 @@
-//! READ FULL STATUS (SPC-4 6.15.5): which nexus is registered with which key, and which one holds.
+//! READ FULL STATUS (SPC-4 6.15.5): each registered nexus with its key, and the holder.
 
 use super::{emit_header, generation, header, holder, parse_scope_type, whole_list};
 use crate::reservation::{
@@ -18,16 +18,17 @@ mod field {
     pub(super) const RELATIVE_TARGET_PORT: usize = 18;
     pub(super) const ADDITIONAL_LENGTH: usize = 20;
     pub(super) const TRANSPORT_ID: usize = 24;
-    /// The fixed part, and the longest TransportID: an iSCSI port with a name of 223 bytes.
+    /// Maximum descriptor size: the fixed part plus the longest TransportID (an iSCSI port with a
+    /// 223-byte name).
     pub(super) const LENGTH_MAX: usize = 24 + 248;
 }
 
 /// One registration.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct FullStatusEntry {
-    /// Its key.
+    /// The registered key.
     pub key: Key,
-    /// The type that it holds (R_HOLDER); `None` when it holds nothing.
+    /// The reservation type if this registrant is a holder (R_HOLDER), otherwise `None`.
     pub holds: Option<ReservationType>,
     /// RELATIVE TARGET PORT IDENTIFIER; `None` under ALL_TG_PT.
     pub relative_target_port: Option<u16>,
@@ -45,10 +46,11 @@ pub struct FullStatus {
 }
 
 impl FullStatus {
-    /// Parses what arrived in answer to a question with this allocation length.
+    /// Parses the response to a command with this allocation length.
     ///
     /// # Errors
-    /// [`ParameterError::Incomplete`]: ask again (see the [module](super)); else the answer is broken.
+    /// [`ParameterError::Incomplete`] if a larger buffer is needed (see the [module](super)). Any
+    /// other error means that the data is malformed.
     pub fn parse(arrived: &[u8], allocation_length: u16) -> Result<Self, ParameterError> {
         let list = whole_list(arrived, allocation_length, field::LENGTH_MAX)?;
         let mut entries = Vec::new();
@@ -64,7 +66,7 @@ impl FullStatus {
         })
     }
 
-    /// The whole answer; a device server sends as much of it as was asked for.
+    /// Encodes the full response, which a device server truncates to the allocation length.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         let mut list = Vec::new();
@@ -74,7 +76,7 @@ impl FullStatus {
         emit_header(self.generation, &list)
     }
 
-    /// The reservation in force, as the holder's entry tells it.
+    /// Returns the current reservation, according to the holder's entry.
     #[must_use]
     pub fn reservation(&self) -> Option<Reservation> {
         let held = self.entries.iter().find_map(|entry| {
@@ -87,7 +89,7 @@ impl FullStatus {
         })
     }
 
-    /// The same as the values that the verbs speak.
+    /// Converts the response to a `PersistentState`.
     #[must_use]
     pub fn into_state(self) -> PersistentState {
         let reservation = self.reservation();
@@ -108,7 +110,8 @@ impl FullStatus {
     }
 }
 
-/// The descriptor at the start of `list`, which starts at `at` in the answer, and its length.
+/// Parses the first descriptor in `list`, and returns it with its length. `at` is its offset in the
+/// response.
 fn parse_entry(list: &[u8], at: usize) -> Result<(FullStatusEntry, usize), ParameterError> {
     let cut = |expected: usize| ParameterError::Length {
         expected: expected.saturating_add(at),

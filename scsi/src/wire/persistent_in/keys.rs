@@ -5,10 +5,11 @@ use crate::reservation::Key;
 use crate::wire::ParameterError;
 use crate::wire::bytes::be64;
 
-/// Bytes of one key.
+/// The size of a key in bytes.
 const KEY_LENGTH: usize = 8;
 
-/// The keys that are registered: one entry for each registered nexus, so a key may come more than once.
+/// The keys that are registered: one entry for each registered nexus, so a key may come more than
+/// once.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct RegisteredKeys {
     /// PRGENERATION.
@@ -18,10 +19,11 @@ pub struct RegisteredKeys {
 }
 
 impl RegisteredKeys {
-    /// Parses what arrived in answer to a question with this allocation length.
+    /// Parses the response to a command with this allocation length.
     ///
     /// # Errors
-    /// [`ParameterError::Incomplete`]: ask again (see the [module](super)); else the answer is broken.
+    /// [`ParameterError::Incomplete`] if a larger buffer is needed (see the [module](super)). Any
+    /// other error means that the data is malformed.
     pub fn parse(arrived: &[u8], allocation_length: u16) -> Result<Self, ParameterError> {
         let list = whole_list(arrived, allocation_length, KEY_LENGTH)?;
         if !list.len().is_multiple_of(KEY_LENGTH) {
@@ -42,7 +44,7 @@ impl RegisteredKeys {
         })
     }
 
-    /// The whole answer; a device server sends as much of it as was asked for.
+    /// Encodes the full response, which a device server truncates to the allocation length.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         let keys = self.keys.iter().flat_map(|key| key.get().to_be_bytes());

@@ -1,4 +1,4 @@
-//! What PERSISTENT RESERVE IN brings back (SPC-4 6.15).
+//! The data returned by PERSISTENT RESERVE IN (SPC-4 6.15).
 //!
 //! ```text
 //! READ KEYS, READ RESERVATION, READ FULL STATUS        REPORT CAPABILITIES
@@ -8,14 +8,14 @@
 //!  8  keys (8 each) | reservation (16) | descriptors    4  TYPE MASK (2)
 //! ```
 //!
-//! How a whole list is read: ask with [`FIRST_ALLOCATION`]; parse what arrived together with the
-//! allocation length that was asked with; on [`ParameterError::Incomplete`] ask again with
-//! [`next_allocation`], until it says that no more can be asked for.
+//! To read a whole list, start with [`FIRST_ALLOCATION`], and pass both the data and the allocation
+//! length to the parser. On [`ParameterError::Incomplete`], retry with [`next_allocation`] until it
+//! returns `None`.
 //!
 //! Invariants:
-//! * never more entries than arrived, whatever ADDITIONAL LENGTH says;
-//! * a list is whole, or an error: half the registrants are never taken for all;
-//! * a zero key, an unknown type or an unknown scope is an error and not a guess.
+//! * Only received entries are parsed, regardless of ADDITIONAL LENGTH.
+//! * An incomplete list is an error, so it is never mistaken for all registrants.
+//! * A zero key, an unknown type or an unknown scope is an error.
 
 mod capabilities;
 mod full_status;
@@ -31,23 +31,23 @@ use super::ParameterError;
 use super::bytes::{be32, length};
 use crate::reservation::{Key, Reservation, ReservationType};
 
-/// Offsets of the header that three of the four answers share (SPC-4 6.15.2).
+/// Offsets in the header that three of the four responses share (SPC-4 6.15.2).
 mod header {
     pub(super) const GENERATION: usize = 0;
     pub(super) const ADDITIONAL_LENGTH: usize = 4;
     pub(super) const LENGTH: usize = 8;
 }
 
-/// The first ALLOCATION LENGTH to ask with, in bytes: 511 keys, and small enough for every host.
+/// The initial ALLOCATION LENGTH in bytes. Fits 511 keys, and is small enough for every host.
 pub const FIRST_ALLOCATION: u16 = 4096;
 
-/// The largest ALLOCATION LENGTH to ask with: the 16 bits of the CDB, rounded down to whole keys.
+/// The maximum ALLOCATION LENGTH: the limit of the 16-bit CDB field, rounded down to whole keys.
 pub const LAST_ALLOCATION: u16 = 65528;
 
-/// The ALLOCATION LENGTH to ask with after `asked` was too small for `needed` bytes; `None` when no
-/// more can be asked for.
+/// Returns the next ALLOCATION LENGTH after `asked` was too small for `needed` bytes, or `None` if
+/// the maximum has been reached.
 ///
-/// It at least doubles, so that a disk whose list grows with each question is asked at most a few times.
+/// The length at least doubles, so a list that keeps growing causes only a few retries.
 #[must_use]
 pub fn next_allocation(asked: u16, needed: usize) -> Option<u16> {
     let doubled = usize::from(asked) * 2;
@@ -58,11 +58,12 @@ pub fn next_allocation(asked: u16, needed: usize) -> Option<u16> {
     (next > asked).then_some(next)
 }
 
-/// The part of an answer behind its header, if it is whole.
+/// Returns the list after the header, if it is complete.
 ///
-/// `entry_length_max` is the most that one entry can take: LIO, before it was mended, reported as
-/// ADDITIONAL LENGTH the bytes that fit and left out the entries that did not. So a list that leaves
-/// no room for one more entry may have been cut, and is asked for again as long as more can be asked for.
+/// `entry_length_max` is the maximum size of one entry. Older versions of LIO omit entries that do
+/// not fit, and report the truncated size as ADDITIONAL LENGTH. A list that leaves no room for
+/// another entry is therefore treated as incomplete, unless the allocation length is at its
+/// maximum.
 fn whole_list(
     arrived: &[u8],
     allocation_length: u16,
@@ -76,7 +77,7 @@ fn whole_list(
     if needed > asked {
         return Err(ParameterError::Incomplete { needed });
     }
-    // There was room for all of it: what did not arrive is not coming.
+    // The buffer was large enough, so a retry would not return the missing bytes.
     ParameterError::at_least(needed, arrived)?;
     let with_one_more = needed + entry_length_max;
     if with_one_more > asked && allocation_length < LAST_ALLOCATION {
@@ -91,9 +92,9 @@ fn generation(arrived: &[u8]) -> u32 {
     be32(arrived, header::GENERATION)
 }
 
-/// A header for these entries.
+/// Returns `entries` with a header prepended.
 fn emit_header(generation: u32, entries: &[u8]) -> Vec<u8> {
-    // The entries of a unit of ours are bounded far below 4 GiB by its registrant table.
+    // Our unit's registration limit keeps the list far below 4 GiB.
     let told = u32::try_from(entries.len()).unwrap_or(u32::MAX);
     let mut bytes = Vec::with_capacity(header::LENGTH + entries.len());
     bytes.extend(generation.to_be_bytes());
@@ -102,7 +103,8 @@ fn emit_header(generation: u32, entries: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// SCOPE and TYPE in one byte (SPC-4 6.15.3.3, 6.15.3.4); SCOPE 0 is the logical unit, all else is obsolete.
+/// SCOPE and TYPE in one byte (SPC-4 6.15.3.3, 6.15.3.4); SCOPE 0 is the logical unit, all else is
+/// obsolete.
 fn parse_scope_type(value: u8, at: usize) -> Result<ReservationType, ParameterError> {
     if value >> 4 != 0 {
         let what = "the scope is not the logical unit";
@@ -114,7 +116,7 @@ fn parse_scope_type(value: u8, at: usize) -> Result<ReservationType, ParameterEr
     })
 }
 
-/// The holder as a value: under the All Registrants types the key says nothing.
+/// Builds the reservation, ignoring the key under the All Registrants types.
 fn holder(
     key: Option<Key>,
     kind: ReservationType,

@@ -5,7 +5,7 @@ use crate::reservation::{Key, Reservation};
 use crate::wire::ParameterError;
 use crate::wire::bytes::{be64, byte, put};
 
-/// Offsets behind the header (SPC-4 6.15.3).
+/// Offsets relative to the end of the header (SPC-4 6.15.3).
 mod field {
     pub(super) const KEY: usize = 0;
     pub(super) const SCOPE_TYPE: usize = 13;
@@ -22,14 +22,14 @@ pub struct HeldReservation {
 }
 
 impl HeldReservation {
-    /// Bytes of the longest answer.
+    /// The maximum response length in bytes.
     pub const LENGTH_MAX: usize = header::LENGTH + field::LENGTH;
 
-    /// Parses what arrived in answer to a question with this allocation length.
+    /// Parses the response to a command with this allocation length.
     ///
     /// # Errors
-    /// [`ParameterError::Incomplete`] when less than [`Self::LENGTH_MAX`] was asked for; else the answer
-    /// is broken.
+    /// [`ParameterError::Incomplete`] if the allocation length was below [`Self::LENGTH_MAX`]. Any
+    /// other error means that the data is malformed.
     pub fn parse(arrived: &[u8], allocation_length: u16) -> Result<Self, ParameterError> {
         let list = whole_list(arrived, allocation_length, 0)?;
         let generation = generation(arrived);
@@ -56,7 +56,7 @@ impl HeldReservation {
         })
     }
 
-    /// The whole answer.
+    /// Encodes the full response.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         let Some(reservation) = self.reservation else {

@@ -55,7 +55,7 @@ fn no_more_can_be_asked_for_than_sixteen_bits_say() {
     assert_eq!(next_allocation(4096, usize::MAX - 8), Some(LAST_ALLOCATION));
     assert_eq!(next_allocation(40_000, 50_000), Some(LAST_ALLOCATION));
     assert_eq!(next_allocation(LAST_ALLOCATION, 100_000), None);
-    // The largest list that fits is taken, for no more can be asked for.
+    // A list that fills the maximum allocation length is accepted.
     let keys = RegisteredKeys {
         generation: 1,
         keys: vec![key(1); 8190],
@@ -68,14 +68,14 @@ fn no_more_can_be_asked_for_than_sixteen_bits_say() {
 
 #[test]
 fn a_target_that_reports_the_truncated_length_is_asked_again() {
-    // LIO before it was mended: 600 keys exist, 511 fit, ADDITIONAL LENGTH says 511 keys.
+    // Older LIO: 600 keys exist, 511 fit, and ADDITIONAL LENGTH reports 511.
     let fitting = RegisteredKeys {
         generation: 1,
         keys: vec![key(1); 511],
     };
     let cut = RegisteredKeys::parse(&fitting.emit(), 4096);
     assert_eq!(cut, Err(ParameterError::Incomplete { needed: 4104 }));
-    // With room for one more key it is surely whole.
+    // With room for one more key, the list must be complete.
     assert_eq!(RegisteredKeys::parse(&fitting.emit(), 4104), Ok(fitting));
 }
 
@@ -93,7 +93,7 @@ fn additional_length_is_believed_only_as_far_as_bytes_arrived() {
     let error = RegisteredKeys::parse(&huge, 4096).unwrap_err();
     assert!(matches!(error, ParameterError::Incomplete { .. }));
     assert!(RegisteredKeys::parse(&answer[..7], 4096).is_err());
-    // Trailing bytes beyond ADDITIONAL LENGTH (a driver that knows no residual) are not keys.
+    // Bytes beyond ADDITIONAL LENGTH (from a driver that reports no residual) are not keys.
     let padded = bytes(&[&[0, 0, 0, 1, 0, 0, 0, 0], &[0xff; 64]]);
     assert_eq!(RegisteredKeys::parse(&padded, 72).unwrap().keys, []);
 }
@@ -154,7 +154,7 @@ fn all_registrants_hold_without_a_key() {
     }
     .emit();
     assert_eq!(answer[8..16], [0; 8]);
-    answer[15] = 7; // a target that names a key all the same
+    answer[15] = 7; // a target that reports a key anyway
     let parsed = HeldReservation::parse(&answer, 24).unwrap();
     assert_eq!(parsed.reservation, reservation);
 }
@@ -272,7 +272,7 @@ fn full_status_tells_the_whole_state() {
 #[test]
 fn a_full_status_that_is_cut_inside_a_descriptor_is_refused() {
     let whole = two_registrants().emit();
-    // The length field says what arrived, as if the disk had cut the list itself.
+    // Match the length field to the data, as if the disk itself had truncated the list.
     for cut in (8..whole.len()).filter(|&cut| cut != 8 && cut != 8 + 48) {
         let mut answer = whole[..cut].to_vec();
         answer[7] = u8::try_from(cut - 8).unwrap();
@@ -282,7 +282,7 @@ fn a_full_status_that_is_cut_inside_a_descriptor_is_refused() {
             "{cut}: {error:?}"
         );
     }
-    // A descriptor that says it has four gigabytes.
+    // A descriptor with a declared length of 4 GiB.
     let mut answer = whole;
     answer[28..32].fill(0xff);
     assert!(FullStatus::parse(&answer, 4096).is_err());
@@ -291,7 +291,7 @@ fn a_full_status_that_is_cut_inside_a_descriptor_is_refused() {
 #[test]
 fn one_odd_registrant_does_not_hide_the_others() {
     let mut answer = two_registrants().emit();
-    answer[8 + 24] = 0x0d; // a protocol that is not known
+    answer[8 + 24] = 0x0d; // an unknown protocol
     let status = FullStatus::parse(&answer, 4096).unwrap();
     assert!(matches!(status.entries[0].initiator, TransportId::Other(_)));
     assert_eq!(status.entries[1], two_registrants().entries[1]);

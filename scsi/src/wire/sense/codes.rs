@@ -1,4 +1,4 @@
-//! Sense keys and additional sense codes: their words, and those that a device server answers.
+//! Constants and descriptions for sense keys and additional sense codes.
 
 use super::Sense;
 
@@ -26,13 +26,13 @@ pub mod key {
     pub const MISCOMPARE: u8 = 0xe;
 }
 
-/// What a device server answers (SPC-4 E.2).
+/// Sense codes that a device server returns (SPC-4 E.2).
 impl Sense {
-    /// NO SENSE: the answer to REQUEST SENSE when nothing is pending.
+    /// NO SENSE: returned by REQUEST SENSE when nothing is pending.
     pub const NO_SENSE: Self = Self::new(key::NO_SENSE, 0x00, 0x00);
 
-    /// LOGICAL UNIT COMMUNICATION FAILURE: also LIO's answer to an unregistered PR OUT when nothing is
-    /// held.
+    /// LOGICAL UNIT COMMUNICATION FAILURE. LIO also returns it for a PR OUT from an unregistered
+    /// nexus while nothing is reserved.
     pub const COMMUNICATION_FAILURE: Self = Self::new(key::NOT_READY, 0x08, 0x00);
     /// WRITE ERROR of the medium.
     pub const WRITE_ERROR: Self = Self::new(key::MEDIUM_ERROR, 0x0c, 0x00);
@@ -53,7 +53,7 @@ impl Sense {
     pub const LOGICAL_UNIT_NOT_SUPPORTED: Self = Self::new(key::ILLEGAL_REQUEST, 0x25, 0x00);
     /// INVALID FIELD IN PARAMETER LIST.
     pub const INVALID_FIELD_IN_LIST: Self = Self::new(key::ILLEGAL_REQUEST, 0x26, 0x00);
-    /// INVALID RELEASE OF PERSISTENT RESERVATION: another scope or type than is held.
+    /// INVALID RELEASE OF PERSISTENT RESERVATION: the scope or type does not match the reservation.
     pub const INVALID_RELEASE: Self = Self::new(key::ILLEGAL_REQUEST, 0x26, 0x04);
     /// INSUFFICIENT RESOURCES.
     pub const INSUFFICIENT_RESOURCES: Self = Self::new(key::ILLEGAL_REQUEST, 0x55, 0x03);
@@ -63,7 +63,7 @@ impl Sense {
 
     /// MODE PARAMETERS CHANGED.
     pub const MODE_PARAMETERS_CHANGED: Self = Self::new(key::UNIT_ATTENTION, 0x2a, 0x01);
-    /// RESERVATIONS PREEMPTED: CLEAR.
+    /// RESERVATIONS PREEMPTED, raised by CLEAR.
     pub const RESERVATIONS_PREEMPTED: Self = Self::new(key::UNIT_ATTENTION, 0x2a, 0x03);
     /// RESERVATIONS RELEASED.
     pub const RESERVATIONS_RELEASED: Self = Self::new(key::UNIT_ATTENTION, 0x2a, 0x04);
@@ -91,7 +91,6 @@ impl Sense {
     pub const MISCOMPARE: Self = Self::new(key::MISCOMPARE, 0x1d, 0x00);
 }
 
-/// The name of a sense key.
 pub(super) const fn key_words(key: u8) -> &'static str {
     match key {
         key::NO_SENSE => "NO SENSE",
@@ -113,8 +112,8 @@ pub(super) const fn key_words(key: u8) -> &'static str {
     }
 }
 
-/// Words for the additional sense codes that a shared disk is seen to answer (SPC-4 E.2; the
-/// wording is ours where an operator is helped by it). `None` for the rest: the numbers are printed.
+/// Describes the additional sense codes seen from shared disks (SPC-4 E.2, reworded where that
+/// helps operators). Returns `None` for other codes, which are printed as numbers.
 pub(super) const fn code_words(asc: u8, ascq: u8) -> Option<&'static str> {
     Some(match (asc, ascq) {
         (0x02, 0x00) => "no seek complete",

@@ -1,4 +1,4 @@
-//! Sense data (SPC-4 4.5), fixed and descriptor form.
+//! Sense data (SPC-4 4.5), in fixed and descriptor form.
 //!
 //! ```text
 //! fixed (70h, 71h deferred)            descriptor (72h, 73h deferred)
@@ -10,8 +10,8 @@
 //! 15  SENSE KEY SPECIFIC (3)            8  descriptors: type, length, ...
 //! ```
 //!
-//! Invariants: what did not arrive is not reported (a code that was cut off reads as 00h, as the
-//! standards' "no additional information"); the length field is believed only as far as bytes arrived.
+//! Invariants: missing fields are not reported, and a truncated code reads as 00h ("no additional
+//! information"). The length field is trusted only up to the number of bytes received.
 
 mod codes;
 
@@ -47,7 +47,7 @@ mod descriptor {
     pub(super) const SENSE_KEY_SPECIFIC_LENGTH: u8 = 0x06;
 }
 
-/// What sense data says: the key, the additional codes, and the fields that are valid.
+/// Parsed sense data: the key, the additional codes, and the valid optional fields.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Sense {
     /// SENSE KEY, four bits.
@@ -56,18 +56,18 @@ pub struct Sense {
     pub asc: u8,
     /// ADDITIONAL SENSE CODE QUALIFIER.
     pub ascq: u8,
-    /// Not about this command but an earlier one (response codes 71h, 73h).
+    /// Whether the data concerns an earlier command (response codes 71h, 73h).
     pub deferred: bool,
-    /// INFORMATION, where VALID. The fixed form has room for 32 bits only.
+    /// INFORMATION, if VALID is set. The fixed form holds only 32 bits.
     pub information: Option<u64>,
-    /// Which field was in error, where ILLEGAL REQUEST says it.
+    /// The invalid field, if an ILLEGAL REQUEST identifies it.
     pub field: Option<FieldPointer>,
 }
 
 /// The field that an ILLEGAL REQUEST is about (SPC-4 4.5.2.4.2).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct FieldPointer {
-    /// C/D: in the CDB; else in the parameter list.
+    /// C/D: whether the field is in the CDB rather than the parameter list.
     pub in_cdb: bool,
     /// FIELD POINTER: the field's first byte.
     pub byte: u16,
@@ -96,7 +96,7 @@ impl FieldPointer {
         }
     }
 
-    /// The three bytes of SENSE KEY SPECIFIC; `None` without SKSV.
+    /// Parses the three SENSE KEY SPECIFIC bytes. Returns `None` if SKSV is clear.
     fn parse(specific: &[u8]) -> Option<Self> {
         bit(specific, 0, 7).then(|| Self {
             in_cdb: bit(specific, 0, 6),
@@ -116,7 +116,7 @@ impl FieldPointer {
 }
 
 impl Sense {
-    /// Sense data about this command, with nothing but its codes.
+    /// Creates sense data for the current command, without optional fields.
     #[must_use]
     pub const fn new(key: u8, asc: u8, ascq: u8) -> Self {
         Self {
@@ -142,20 +142,21 @@ impl Sense {
         raised.then_some(Attention::new(self.asc, self.ascq))
     }
 
-    /// ILLEGAL REQUEST, INVALID FIELD IN CDB: the command asks for what this device does not have.
+    /// Returns whether this is ILLEGAL REQUEST, INVALID FIELD IN CDB, which indicates an
+    /// unsupported feature.
     #[must_use]
     pub const fn is_invalid_field(&self) -> bool {
         self.is(Self::INVALID_FIELD_IN_CDB)
     }
 
-    /// Do the codes equal those of `other`, whatever the fields say?
+    /// Returns whether the key and codes equal those of `other`, ignoring the other fields.
     #[must_use]
     pub const fn is(&self, other: Self) -> bool {
         self.key == other.key && self.asc == other.asc && self.ascq == other.ascq
     }
 
-    /// The sense data in the bytes that arrived; `None` when they are too few to hold a key, or in a
-    /// form that is not known.
+    /// Parses sense data. Returns `None` if it is too short to hold a key, or has an unknown
+    /// format.
     #[must_use]
     pub fn parse(sense_data: &[u8]) -> Option<Self> {
         match byte(sense_data, 0) & 0x7f {
@@ -219,8 +220,8 @@ impl Sense {
         sense
     }
 
-    /// The fixed form. INFORMATION that takes more than 32 bits is left out (SPC-4 4.5.3: VALID is
-    /// then zero).
+    /// Encodes the fixed form. INFORMATION wider than 32 bits is omitted, with VALID clear (SPC-4
+    /// 4.5.3).
     #[must_use]
     pub fn fixed(&self) -> [u8; fixed::LENGTH] {
         let mut data = [0; fixed::LENGTH];
@@ -241,7 +242,7 @@ impl Sense {
         data
     }
 
-    /// The descriptor form.
+    /// Encodes the descriptor form.
     #[must_use]
     pub fn descriptor(&self) -> Vec<u8> {
         let code = 0x72 | flag(self.deferred, 0);
@@ -271,7 +272,7 @@ impl Sense {
         data
     }
 
-    /// What it says, as an operator reads it.
+    /// Returns a description for operators.
     #[must_use]
     pub fn words(&self) -> String {
         self.to_string()
@@ -285,7 +286,7 @@ fn field_of(key: u8, specific: &[u8]) -> Option<FieldPointer> {
         .flatten()
 }
 
-/// `ILLEGAL REQUEST: invalid field in CDB (05/24/00), CDB byte 1 bit 4`
+/// Example: `ILLEGAL REQUEST: invalid field in CDB (05/24/00), CDB byte 1 bit 4`.
 impl fmt::Display for Sense {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.deferred {

@@ -2,7 +2,7 @@ use super::*;
 
 #[test]
 fn fixed_form_as_a_disk_sends_it() {
-    // Power-on attention, 18 bytes, as every disk answers the first TEST UNIT READY.
+    // The 18-byte power-on attention that every disk returns for the first TEST UNIT READY.
     let data = [
         0x70, 0, 0x06, 0, 0, 0, 0, 0x0a, 0, 0, 0, 0, 0x29, 0x01, 0, 0, 0, 0,
     ];
@@ -64,7 +64,7 @@ fn what_was_cut_off_reads_as_no_information() {
     assert_eq!(Sense::parse(&whole[..2]), None);
     assert_eq!(Sense::parse(&whole[..8]), Some(Sense::new(5, 0, 0)));
     assert_eq!(Sense::parse(&whole[..13]), Some(Sense::new(5, 0x24, 0)));
-    // An ADDITIONAL SENSE LENGTH that says less than arrived is believed.
+    // Bytes beyond ADDITIONAL SENSE LENGTH are ignored.
     let mut short = whole;
     short[7] = 0;
     assert_eq!(Sense::parse(&short), Some(Sense::new(5, 0, 0)));

@@ -1,17 +1,18 @@
-//! TransportIDs (SPC-4 7.6.4): initiator ports of every protocol, as they stand in READ FULL STATUS,
-//! REGISTER AND MOVE and SPEC_I_PT lists.
+//! TransportIDs (SPC-4 7.6.4): initiator ports of every protocol, as they appear in READ FULL
+//! STATUS, REGISTER AND MOVE and SPEC_I_PT lists.
 //!
 //! ```text
-//! byte 0: FORMAT CODE (bits 7-6) | PROTOCOL IDENTIFIER (bits 3-0); 24 bytes in all, but for iSCSI
+//! byte 0: FORMAT CODE (bits 7-6) | PROTOCOL IDENTIFIER (bits 3-0); 24 bytes, except for iSCSI
 //!   0 FCP   N_Port name at 8         4 SRP   port identifier (16) at 8
 //!   1 SPI   address 2, port 6        5 iSCSI ADDITIONAL LENGTH 2, name from 4, NUL, pad to 4
 //!   3 1394  EUI-64 at 8              6 SAS   address at 4
 //!                                    A SOP   routing id at 2
 //! ```
 //!
-//! Invariants: a list is walked by each identifier's own length and never past what arrived; what is
-//! not known is kept as it stands ([`TransportId::Other`]); what [`std::fmt::Display`] prints for a
-//! parsed identifier, [`std::str::FromStr`] reads back.
+//! Invariants:
+//! * A list is walked by each identifier's own length, and never past the received data.
+//! * Unknown identifiers are preserved ([`TransportId::Other`]).
+//! * A parsed identifier round-trips through [`std::fmt::Display`] and [`std::str::FromStr`].
 
 mod text;
 
@@ -45,7 +46,7 @@ mod field {
 /// The longest iSCSI name (RFC 7143 4.2.7.1), in bytes.
 pub const ISCSI_NAME_LENGTH_MAX: usize = 223;
 
-/// Between name and ISID in the port format (SPC-4 7.6.4.6).
+/// The separator between name and ISID in the port format (SPC-4 7.6.4.6).
 const ISID_SEPARATOR: &str = ",i,0x";
 
 /// An initiator port.
@@ -76,15 +77,15 @@ pub enum TransportId {
     Sas([u8; 8]),
     /// SCSI over PCIe: routing identifier.
     Sop(u16),
-    /// A protocol or format that is not known here: all its bytes, kept.
+    /// The raw bytes of an unknown protocol or format.
     Other(Vec<u8>),
 }
 
 impl TransportId {
-    /// The identifier at the start of a list, and how many bytes it takes.
+    /// Parses the first identifier in a list, and returns it with its length in bytes.
     ///
     /// # Errors
-    /// [`ParameterError`] when it is cut short, or an iSCSI name is not one.
+    /// [`ParameterError`] if the identifier is truncated or has an invalid iSCSI name.
     pub fn parse(list: &[u8]) -> Result<(Self, usize), ParameterError> {
         ParameterError::at_least(field::LENGTH, list)?;
         if byte(list, 0) & 0x0f != field::ISCSI {
@@ -108,17 +109,17 @@ impl TransportId {
         Ok((id, length))
     }
 
-    /// The identifier in an area that holds just one (READ FULL STATUS). What is not understood is
-    /// kept, so that one odd registrant does not hide the others.
+    /// Parses a field that holds a single identifier (READ FULL STATUS). Unparsable bytes are
+    /// preserved, so that one malformed registrant does not hide the others.
     #[must_use]
     pub fn parse_area(area: &[u8]) -> Self {
         if let Ok((id, _)) = Self::parse(area) {
             return id;
         }
         if byte(area, 0) & 0x0f == field::ISCSI {
-            // A NUL before the separator, or a session identifier cut in half (LIO before Linux 5.9
-            // sends both): the name is all that can be believed. Names too short to be padded to 20
-            // bytes come this way, too.
+            // LIO before Linux 5.9 sends a NUL before the separator and only half of the ISID, so
+            // only the name is reliable. Short names that are not padded to 20 bytes also end up
+            // here.
             let told = field::ISCSI_NAME + usize::from(be16(area, field::ISCSI_ADDITIONAL_LENGTH));
             let id = &area[..told.min(area.len())];
             let name = id.get(field::ISCSI_NAME..).and_then(terminated);
@@ -136,10 +137,10 @@ impl TransportId {
         Self::Other(area.to_vec())
     }
 
-    /// All identifiers of a list that has nothing else in it.
+    /// Parses a list that consists only of identifiers.
     ///
     /// # Errors
-    /// [`ParameterError`] with the place in the list.
+    /// [`ParameterError`] with the offset in the list.
     pub fn parse_list(list: &[u8]) -> Result<Vec<Self>, ParameterError> {
         let mut ids = Vec::new();
         let mut at = 0;
@@ -151,10 +152,11 @@ impl TransportId {
         Ok(ids)
     }
 
-    /// The bytes as they travel: a multiple of four, at least 24, but for what was kept as it came.
+    /// Encodes the identifier. Except for `Other`, the length is a multiple of four and at least
+    /// 24.
     ///
     /// # Panics
-    /// When an iSCSI name is longer than [`ISCSI_NAME_LENGTH_MAX`].
+    /// Panics if an iSCSI name is longer than [`ISCSI_NAME_LENGTH_MAX`].
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         let mut bytes = vec![0; field::LENGTH];
@@ -194,9 +196,10 @@ impl TransportId {
         bytes
     }
 
-    /// An identifier of 24 bytes.
+    /// Parses a 24-byte identifier.
     fn parse_fixed(id: &[u8]) -> Self {
-        // Bits 5 and 4 are reserved; a FORMAT CODE other than 00b is not defined for these protocols.
+        // Bits 5 and 4 are reserved; a FORMAT CODE other than 00b is not defined for these
+        // protocols.
         match (byte(id, 0) >> 6, byte(id, 0) & 0x0f) {
             (0, field::FCP) => Self::FibreChannel(array(id, field::FCP_NAME)),
             (0, field::SPI) => Self::ParallelScsi {
@@ -211,7 +214,7 @@ impl TransportId {
         }
     }
 
-    /// An iSCSI identifier in all of its bytes; `None` when the name or the ISID is not one.
+    /// Parses a complete iSCSI identifier. Returns `None` if the name or ISID is invalid.
     fn parse_iscsi(id: &[u8]) -> Option<Self> {
         let name = terminated(id.get(field::ISCSI_NAME..)?)?;
         match byte(id, 0) >> 6 {
@@ -231,7 +234,7 @@ fn terminated(field: &[u8]) -> Option<&str> {
     std::str::from_utf8(&field[..end]).ok()
 }
 
-/// The same error of a list that starts `by` bytes earlier.
+/// Adds `by` to an error's offsets, making them relative to the enclosing list.
 pub(super) const fn moved(error: ParameterError, by: usize) -> ParameterError {
     match error {
         ParameterError::Incomplete { needed } => ParameterError::Incomplete {

@@ -7,7 +7,7 @@ fn iscsi(name: &str, isid: Option<[u8; 6]>) -> TransportId {
     }
 }
 
-/// 24 bytes: these at the start, zeros after.
+/// Pads `start` with zeros to 24 bytes.
 fn padded(start: &[u8]) -> Vec<u8> {
     let mut bytes = start.to_vec();
     bytes.resize(24, 0);
@@ -137,7 +137,7 @@ fn a_list_is_walked_by_each_identifiers_own_length() {
     let list: Vec<u8> = ids.iter().flat_map(TransportId::emit).collect();
     assert_eq!(TransportId::parse_list(&list), Ok(ids.to_vec()));
     assert_eq!(TransportId::parse_list(&[]), Ok(vec![]));
-    // Cut anywhere but between two identifiers it is an error, with the place counted from the start.
+    // Truncation inside an identifier is an error, with an offset from the start of the list.
     let ends = [0, 24, 24 + 56, 24 + 56 + 24, list.len()];
     for cut in 0..list.len() {
         let parsed = TransportId::parse_list(&list[..cut]);
@@ -180,7 +180,7 @@ fn an_area_keeps_what_it_cannot_read() {
 
 #[test]
 fn an_old_lio_port_identifier_still_names_its_initiator() {
-    // Before Linux 5.9 LIO ends the name with a NUL and puts half an ISID, out of place, behind it.
+    // Before Linux 5.9, LIO terminates the name with a NUL, followed by a misplaced half ISID.
     let mut bytes = vec![0x45, 0, 0, 40];
     bytes.extend(b"iqn.1993-08.org.debian:01:a\0\0\0\0\0\0,i,0x");
     bytes.resize(44, 0);

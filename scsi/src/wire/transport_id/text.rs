@@ -18,24 +18,25 @@ use std::str::FromStr;
 )]
 pub struct ParseTransportIdError(&'static str);
 
-/// Prefix that tells an unusual iSCSI name from the other forms.
+/// Prefix that distinguishes a non-standard iSCSI name from the other forms.
 const ISCSI_PREFIX: &str = "iscsi:";
 
-/// May this stand as an iSCSI name? Commas separate the ISID; the rest could not be printed or typed.
+/// Returns whether `name` is acceptable as an iSCSI name. Commas would start the ISID, and
+/// whitespace and control characters cannot be printed or typed.
 pub(super) fn is_iscsi_name(name: &str) -> bool {
     !name.is_empty()
         && name.len() <= ISCSI_NAME_LENGTH_MAX
         && !name.contains(|c: char| c == ',' || c.is_whitespace() || c.is_control())
 }
 
-/// Does the name start as RFC 7143 4.2.7 wants it?
+/// Returns whether `name` has a prefix from RFC 7143 4.2.7.
 fn is_standard_name(name: &str) -> bool {
     ["iqn.", "eui.", "naa."]
         .iter()
         .any(|prefix| name.starts_with(prefix))
 }
 
-/// `NAME,i,0xISID` with all twelve digits.
+/// Parses `NAME,i,0xISID`, where the ISID must have twelve digits.
 pub(super) fn parse_iscsi_port(text: &str) -> Option<TransportId> {
     let (name, isid) = text.split_once(ISID_SEPARATOR)?;
     let isid = unhex(isid)?;

@@ -1,4 +1,4 @@
-//! Page 83h, Device Identification (SPC-4 7.8.6): who the unit, its port and its target are.
+//! Page 83h, Device Identification (SPC-4 7.8.6): identifies the unit, its port and its target.
 //!
 //! ```text
 //! a designation descriptor
@@ -6,7 +6,7 @@
 //!  1  PIV (7), ASSOCIATION (5-4), TYPE (3-0)        4  DESIGNATOR
 //! ```
 //!
-//! Invariant: a designator whose length is not that of its type is kept as it stands, and never makes a
+//! Invariant: a designator with the wrong length for its type is preserved, but never used as a
 //! name.
 
 use super::{DEVICE_IDENTIFICATION, body, emit, header};
@@ -68,7 +68,7 @@ impl Association {
     }
 }
 
-/// A name, by its type.
+/// A designator's value, by designator type.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum DesignatorValue {
     /// 1: T10 vendor identification, and an identifier that is unique to the vendor.
@@ -100,12 +100,12 @@ pub enum DesignatorValue {
     Name(String),
     /// A: UUID.
     Uuid([u8; 16]),
-    /// Vendor specific (0), protocol-specific port (9), a reserved type, or a length that does not fit
-    /// the type.
+    /// Vendor specific (0), protocol-specific port (9), a reserved type, or a length that does not
+    /// fit the type.
     Other {
         /// DESIGNATOR TYPE, four bits.
         kind: u8,
-        /// The designator as it stands.
+        /// The designator's raw bytes.
         designator: Vec<u8>,
     },
 }
@@ -113,18 +113,18 @@ pub enum DesignatorValue {
 /// One designation descriptor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Designator {
-    /// What it names.
+    /// The entity that the designator identifies.
     pub association: Association,
     /// CODE SET, four bits.
     pub code_set: u8,
-    /// PROTOCOL IDENTIFIER where PIV says that it is valid.
+    /// PROTOCOL IDENTIFIER, if PIV marks it as valid.
     pub protocol: Option<u8>,
     /// The name.
     pub value: DesignatorValue,
 }
 
 impl Designator {
-    /// A designator with the CODE SET that its type asks for, and no protocol.
+    /// Creates a designator with the CODE SET that its type requires, and no protocol.
     #[must_use]
     pub const fn new(association: Association, value: DesignatorValue) -> Self {
         let code_set = match &value {
@@ -150,8 +150,8 @@ impl Designator {
         }
     }
 
-    /// Its text as a world-wide name, and how Linux ranks it; 0: Linux does not look at it. `None` when
-    /// it does not name the unit.
+    /// Returns the designator's rank in Linux (0 if Linux ignores it) and its text as a world-wide
+    /// name, or `None` if it does not name the unit.
     fn wwid(&self) -> Option<(u8, String)> {
         if self.association != Association::Unit {
             return None;
@@ -186,7 +186,7 @@ impl Designator {
         emit_designator(self).len() - field::DESIGNATOR
     }
 
-    /// A text, whose length tells how much of a name it is.
+    /// Returns whether the designator is text, whose length affects the choice of name.
     const fn is_text(&self) -> bool {
         matches!(
             self.value,
@@ -203,7 +203,7 @@ pub struct DeviceIdentification {
 }
 
 impl DeviceIdentification {
-    /// Parses what arrived.
+    /// Parses the page.
     ///
     /// # Errors
     /// [`ParameterError`]: see the [module](super).
@@ -225,22 +225,22 @@ impl DeviceIdentification {
         Ok(Self { designators })
     }
 
-    /// The whole page.
+    /// Encodes the full page.
     ///
     /// # Panics
-    /// When a designator is longer than the 255 bytes that its length field can say.
+    /// Panics if a designator exceeds 255 bytes, the limit of its length field.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         let descriptors = self.designators.iter().flat_map(emit_designator);
         emit(DEVICE_IDENTIFICATION, &descriptors.collect::<Vec<u8>>())
     }
 
-    /// The unit's world-wide name: `naa.…`, `eui.…`, `t10.…` or a SCSI name string; `uuid.…` where there
-    /// is nothing else. Without the spaces that pad it.
+    /// Returns the unit's world-wide name without padding: `naa.…`, `eui.…`, `t10.…`, a SCSI name
+    /// string or, as a last resort, `uuid.…`.
     ///
-    /// The choice and the text are those of the `wwid` attribute that Linux (5.15 and later) shows, so
-    /// that a name read over a session of our own equals the one of the same disk attached to the host:
-    /// the highest rank, among equals the last, but a text never after a longer designator.
+    /// The result matches the `wwid` attribute of Linux 5.15 and later, so a disk has the same name
+    /// through a user-space session and through the kernel. The highest rank wins, and the last
+    /// designator breaks a tie, but a text designator never replaces a longer one.
     #[must_use]
     pub fn wwid(&self) -> Option<String> {
         let (mut best, mut best_length, mut name) = (1, 0, None);
@@ -258,7 +258,8 @@ impl DeviceIdentification {
         Some(name.trim_end().to_owned())
     }
 
-    /// Every world-wide name of the unit, in the disk's order, as [`Self::wwid`] writes the one that it chooses.
+    /// Returns all of the unit's world-wide names in the disk's order, formatted like
+    /// [`Self::wwid`].
     #[must_use]
     pub fn names(&self) -> Vec<String> {
         self.designators
@@ -297,7 +298,7 @@ fn parse_designator(descriptor: &[u8]) -> Designator {
     }
 }
 
-/// `None` when the type is not read here, or the length is not the type's.
+/// Parses a designator. Returns `None` for an unsupported type or a wrong length.
 fn parse_value(kind: u8, designator: &[u8]) -> Option<DesignatorValue> {
     let port = || (designator.len() == 4).then(|| be16(designator, 2));
     Some(match (kind, designator.len()) {
@@ -317,11 +318,12 @@ fn parse_value(kind: u8, designator: &[u8]) -> Option<DesignatorValue> {
         (kind::NAME, _) => {
             let name = std::str::from_utf8(designator).ok()?;
             let name = name.trim_end_matches('\0');
-            // A NUL inside or control characters: not a name, and not to be printed.
+            // Text with embedded NULs or control characters is not a name, and must not be printed.
             let printable = !name.contains(char::is_control);
             printable.then(|| DesignatorValue::Name(name.to_owned()))?
         }
-        // SPC-5, UUID identifier: type 1h in the first byte's upper half, a reserved byte, then the UUID.
+        // SPC-5, UUID identifier: type 1h in the first byte's upper half, a reserved byte, then the
+        // UUID.
         (kind::UUID, 18) if designator[0] >> 4 == 1 => {
             DesignatorValue::Uuid(designator[2..].try_into().ok()?)
         }
@@ -348,7 +350,7 @@ fn emit_designator(designator: &Designator) -> Vec<u8> {
             // SPC-4 7.8.6.11: null-terminated, null-padded to a multiple of four.
             let mut bytes = name.as_bytes().to_vec();
             bytes.resize((name.len() + 1).next_multiple_of(4), 0);
-            // A name that fills the field to its last byte came without the NUL and goes without it.
+            // A name that fills the whole field has no terminating NUL.
             bytes.truncate(usize::from(u8::MAX).max(name.len()));
             (kind::NAME, bytes)
         }
@@ -377,7 +379,7 @@ fn named(prefix: &str, bytes: &[u8]) -> String {
     std::iter::once(prefix.to_owned()).chain(digits).collect()
 }
 
-/// Vendor and identifier with their padding; bytes that are not printable as Linux escapes them.
+/// Formats the padded vendor and identifier, escaping unprintable bytes as Linux does.
 fn t10_name(vendor: &str, id: &[u8]) -> String {
     let mut name = String::from("t10.");
     for &byte in padded::<8>(vendor).iter().chain(id) {

@@ -3,12 +3,12 @@
 //! ```text
 //!  0  PERIPHERAL QUALIFIER, DEVICE TYPE     4  00h: page codes     80h: serial number (ASCII)
 //!  1  PAGE CODE                             4  83h: designation descriptors
-//!  2  PAGE LENGTH (2): bytes that exist     4  B0h: limits in blocks
+//!  2  PAGE LENGTH (2): untruncated          4  B0h: limits in blocks
 //! ```
 //!
-//! Invariants: an answer for another page than was asked for is an error (some devices answer EVPD with
-//! standard data); a page of which only a part arrived is [`ParameterError::Incomplete`], and whoever
-//! had asked for all of it knows that the rest is not coming.
+//! Invariants: a response with the wrong page code is an error (some devices return standard data
+//! despite EVPD). A truncated page is [`ParameterError::Incomplete`]; a retry does not help if the
+//! allocation length already covered the whole page.
 
 mod designation;
 
@@ -24,7 +24,7 @@ mod header {
     pub(super) const LENGTH: usize = 4;
 }
 
-/// The ALLOCATION LENGTH to ask with at first; a page that is longer says so.
+/// The initial ALLOCATION LENGTH. A longer page reports its length in its header.
 pub const FIRST_ALLOCATION: u16 = 512;
 
 /// PAGE CODE of Supported VPD Pages.
@@ -36,7 +36,7 @@ pub const DEVICE_IDENTIFICATION: u8 = 0x83;
 /// PAGE CODE of Block Limits.
 pub const BLOCK_LIMITS: u8 = 0xb0;
 
-/// The page behind its header.
+/// Validates the header and returns the rest of the page.
 fn body(arrived: &[u8], page: u8) -> Result<&[u8], ParameterError> {
     ParameterError::at_least(header::LENGTH, arrived)?;
     if byte(arrived, header::PAGE_CODE) != page {
@@ -51,7 +51,7 @@ fn body(arrived: &[u8], page: u8) -> Result<&[u8], ParameterError> {
         .ok_or(ParameterError::Incomplete { needed })
 }
 
-/// A page of a block device (qualifier and type are zero).
+/// Encodes a page for a block device, whose qualifier and type are zero.
 fn emit(page: u8, body: &[u8]) -> Vec<u8> {
     let [high, low] = u16::try_from(body.len()).unwrap_or(u16::MAX).to_be_bytes();
     let mut bytes = vec![0, page, high, low];
@@ -59,15 +59,15 @@ fn emit(page: u8, body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Page 00h: which pages there are (SPC-4 7.8.16).
+/// Page 00h, Supported VPD Pages (SPC-4 7.8.16).
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct SupportedPages {
-    /// Their codes, ascending.
+    /// The page codes, in ascending order.
     pub pages: Vec<u8>,
 }
 
 impl SupportedPages {
-    /// Parses what arrived.
+    /// Parses the page.
     ///
     /// # Errors
     /// [`ParameterError`]: see the [module](self).
@@ -76,7 +76,7 @@ impl SupportedPages {
         Ok(Self { pages })
     }
 
-    /// The whole page.
+    /// Encodes the full page.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         emit(SUPPORTED_PAGES, &self.pages)
@@ -91,7 +91,7 @@ pub struct UnitSerial {
 }
 
 impl UnitSerial {
-    /// Parses what arrived.
+    /// Parses the page.
     ///
     /// # Errors
     /// [`ParameterError`]: see the [module](self).
@@ -100,7 +100,7 @@ impl UnitSerial {
         Ok(Self { serial })
     }
 
-    /// The whole page.
+    /// Encodes the full page.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         emit(UNIT_SERIAL, self.serial.as_bytes())
@@ -113,26 +113,26 @@ mod limits {
     pub(super) const GRANULARITY: usize = 6;
     pub(super) const TRANSFER_MAX: usize = 8;
     pub(super) const TRANSFER_OPTIMAL: usize = 12;
-    /// Everything up to here has been there since SBC-2.
+    /// Length of the page in SBC-2.
     pub(super) const LENGTH_MIN: usize = 16;
     pub(super) const LENGTH: usize = 64;
 }
 
-/// Page B0h: how many blocks a command may have.
+/// Page B0h, Block Limits: the transfer lengths that commands may use.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct BlockLimits {
-    /// MAXIMUM COMPARE AND WRITE LENGTH, in blocks; 0: there is no COMPARE AND WRITE.
+    /// MAXIMUM COMPARE AND WRITE LENGTH in blocks, or 0 if the command is unsupported.
     pub compare_and_write_blocks_max: u8,
-    /// OPTIMAL TRANSFER LENGTH GRANULARITY, in blocks; 0: not told.
+    /// OPTIMAL TRANSFER LENGTH GRANULARITY in blocks, or 0 if not reported.
     pub transfer_granularity_blocks: u16,
-    /// MAXIMUM TRANSFER LENGTH, in blocks; 0: not told.
+    /// MAXIMUM TRANSFER LENGTH in blocks, or 0 if not reported.
     pub transfer_blocks_max: u32,
-    /// OPTIMAL TRANSFER LENGTH, in blocks; 0: not told.
+    /// OPTIMAL TRANSFER LENGTH in blocks, or 0 if not reported.
     pub transfer_blocks_optimal: u32,
 }
 
 impl BlockLimits {
-    /// Parses what arrived.
+    /// Parses the page.
     ///
     /// # Errors
     /// [`ParameterError`]: see the [module](self).
@@ -148,7 +148,7 @@ impl BlockLimits {
         })
     }
 
-    /// The whole page.
+    /// Encodes the full page.
     #[must_use]
     pub fn emit(&self) -> Vec<u8> {
         let mut page = emit(BLOCK_LIMITS, &[0; limits::LENGTH - header::LENGTH]);

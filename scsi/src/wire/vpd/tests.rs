@@ -128,7 +128,7 @@ fn the_name_is_picked_in_the_order_of_linux() {
     let mut naa6 = [0x11; 16];
     naa6[0] = 0x60;
     let name = "iqn.2026-01.x:lun1";
-    // Best first; each must win against all that follow it, wherever they stand.
+    // Highest rank first. Each entry must beat all later ones, in either page order.
     let ranked = [
         (unit(DesignatorValue::Name(name.to_owned())), name),
         (
@@ -170,7 +170,7 @@ fn among_equals_the_last_counts_but_no_text_after_a_longer_designator() {
     assert_eq!(wwid(vec![naa8(0x30), t10(b"longer")]), text);
     let naa = Some("naa.3002020202020202".to_owned());
     assert_eq!(wwid(vec![t10(b"longer"), naa8(0x30)]), naa);
-    // A name string of eight bytes is less of a name than sixteen bytes of NAA.
+    // An eight-byte name string does not replace a sixteen-byte NAA.
     let name = unit(DesignatorValue::Name("naa.500".to_owned()));
     let naa6 = unit(DesignatorValue::Naa16([0x60; 16]));
     let long = Some(format!("naa.{}", "60".repeat(16)));
@@ -202,7 +202,7 @@ fn a_designator_of_the_wrong_length_is_kept_and_names_nothing() {
     let identification = DeviceIdentification::parse(&page).unwrap();
     assert_eq!(identification.wwid(), None);
     assert_eq!(identification.emit(), page);
-    // One that goes beyond the page.
+    // A designator that extends past the end of the page.
     let page = [0, 0x83, 0, 7, 1, 3, 0, 4, 0x60, 1, 2];
     assert!(matches!(
         DeviceIdentification::parse(&page),

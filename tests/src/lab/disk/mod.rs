@@ -1,7 +1,8 @@
-//! A disk of a case's own, zeros at first. It outlives the machine that writes to it, and is gone with the case.
+//! A per-case disk, initially zeroed. It outlives the guest, and is dropped with the case.
 //!
-//! It has a volatile write cache and no FUA, as QEMU's virtio disks have: what was written and not flushed is lost with the
-//! machine. QEMU over a file would not lose it, because the host's page cache outlives QEMU.
+//! Like QEMU's virtio disks, it has a volatile write cache and no FUA, so unflushed writes are lost
+//! when the guest dies. A file-backed disk would not lose them, because the host's page cache
+//! outlives QEMU.
 
 mod nbd;
 
@@ -18,7 +19,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 #[derive(Debug)]
 pub(crate) struct Disk(Option<Server>);
 
-/// A thread serves it until this is dropped.
+/// An NBD server thread, which runs until this value is dropped.
 #[derive(Debug)]
 struct Server {
     socket: PathBuf,
@@ -41,7 +42,7 @@ impl Disk {
         Ok(Self(Some(server)))
     }
 
-    /// QEMU's words for it.
+    /// Returns the QEMU arguments that attach the disk.
     pub(crate) fn devices(&self) -> Vec<String> {
         let Some(Server { socket, .. }) = &self.0 else {
             return Vec::new();
@@ -72,7 +73,8 @@ impl Server {
                     if ends.load(Ordering::Acquire) {
                         return;
                     }
-                    // Its connection breaks when the machine is killed, and QEMU tells the case of everything else.
+                    // Ignore errors: killing the guest breaks the connection, and QEMU reports any
+                    // other failure to the case.
                     drop(nbd::serve(machine, &medium));
                     medium = medium.power_cut();
                 }
@@ -117,7 +119,7 @@ mod tests {
                 stream.write_all(&length.to_be_bytes()).unwrap();
                 stream.write_all(data).unwrap();
             }
-            // A refusal, what the export is, and an acknowledgement.
+            // Skip the refusal, the export information and the acknowledgement.
             stream.read_exact(&mut [0; 20 + 32 + 20]).unwrap();
             Self(stream)
         }

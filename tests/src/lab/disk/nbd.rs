@@ -1,5 +1,5 @@
-//! The part of the NBD protocol that QEMU needs for a disk: handshake, read, write, flush. The protocol's reference is
-//! `doc/proto.md` of the NBD project.
+//! The part of the NBD protocol that QEMU needs for a disk: handshake, read, write, flush. The
+//! protocol's reference is `doc/proto.md` of the NBD project.
 
 use anyhow::{Result, bail, ensure};
 use qlog::Storage;
@@ -13,9 +13,9 @@ const ACKNOWLEDGED: u32 = 1;
 const INFO: u32 = 3;
 const UNSUPPORTED: u32 = 0x8000_0001;
 
-/// Fixed newstyle negotiation, and no padding behind it.
+/// Handshake flags: fixed newstyle negotiation, without zero padding.
 const HANDSHAKE: u16 = 3;
-/// The export has flags, and takes flushes. It has no FUA.
+/// Transmission flags: HAS_FLAGS and SEND_FLUSH, but no FUA.
 const EXPORT: u16 = 1 | 4;
 
 const REQUEST: u32 = 0x2560_9513;
@@ -27,10 +27,10 @@ const FLUSH: u16 = 3;
 const EIO: u32 = 5;
 const EINVAL: u32 = 22;
 
-/// More than QEMU sends at once.
+/// Maximum request size, larger than any that QEMU sends.
 const BYTES_MAX: u32 = 32 << 20;
 
-/// Serves the medium until the machine is gone.
+/// Serves the medium until the client disconnects.
 pub(super) fn serve(mut machine: UnixStream, medium: &dyn Storage) -> Result<()> {
     greet(&mut machine, medium.region_bytes())?;
     loop {
@@ -62,7 +62,7 @@ pub(super) fn serve(mut machine: UnixStream, medium: &dyn Storage) -> Result<()>
     }
 }
 
-/// Refuses every option but GO, which every client has.
+/// Performs the handshake, refusing every option except GO, which all clients support.
 fn greet(machine: &mut UnixStream, bytes: u64) -> Result<()> {
     machine.write_all(b"NBDMAGIC")?;
     machine.write_all(&OPTION.to_be_bytes())?;

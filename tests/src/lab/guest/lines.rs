@@ -1,4 +1,4 @@
-//! Lines over a socket, each wait with its bound.
+//! Line-based socket I/O with timeouts.
 
 use ::tests::protocol::LINE_BYTES_MAX;
 use anyhow::{Result, bail, ensure};
@@ -21,7 +21,7 @@ impl Lines {
     }
 
     pub(crate) fn write(&mut self, line: &str) -> Result<()> {
-        // A guest that does not read for this long does not live.
+        // A guest that reads nothing for this long is considered dead.
         self.socket
             .set_write_timeout(Some(Duration::from_secs(20)))?;
         self.socket.write_all(line.as_bytes())?;
@@ -29,7 +29,7 @@ impl Lines {
         Ok(())
     }
 
-    /// The next line.
+    /// Reads the next line.
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "ErrorKind is foreign and open"

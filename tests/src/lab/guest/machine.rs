@@ -1,10 +1,11 @@
-//! The QEMU process: which machine it is, and that it does not outlive the lab.
+//! Configures and starts the QEMU process, which never outlives the lab.
 //!
-//! The machine was measured (emulation without KVM, everywhere the same): PVH entry, qboot instead of a BIOS, no
-//! device that nobody uses. `panic=-1` with `-no-reboot` makes a panic, and a watchdog, the end of the process.
+//! The configuration was chosen by measurement, using emulation without KVM so that it is the same
+//! everywhere: PVH entry, qboot instead of a BIOS, and no unused devices. With `panic=-1` and
+//! `-no-reboot`, a panic or watchdog reset terminates the process.
 //!
-//! A guest's time stamp counter is this processor's. A kernel that measures its frequency while it boots measures
-//! nonsense on a busy machine (a clock twelve times too fast was seen), so it is told.
+//! The guest uses the host's time stamp counter. Calibration at boot is unreliable on a busy host
+//! (one clock ran twelve times too fast), so the frequency is passed to the kernel.
 #![expect(unsafe_code, reason = "one instruction that reads the clock")]
 
 use ::tests::protocol::PORT_NAME;
@@ -18,7 +19,8 @@ use std::time::{Duration, Instant};
 const KERNEL_WORDS: &str = "console=ttyS0 quiet panic=-1 mitigations=off nokaslr no_timer_check \
      cryptomgr.notests random.trust_cpu=on audit=0 8250.nr_uarts=1 raid=noautodetect apparmor=0 tsc=reliable";
 
-/// What to start. A saved state fits only the machine that it was saved on: same kernel, memory and processors.
+/// A machine configuration. A saved state can be restored only with the same kernel, memory and
+/// processors.
 #[derive(Clone, Debug)]
 pub(crate) struct Machine {
     pub(crate) vmlinux: PathBuf,
@@ -90,7 +92,7 @@ fn kernel_words() -> String {
     }
 }
 
-/// How often this processor's time stamp counter counts; measured once.
+/// Returns the time stamp counter's frequency in kHz, which is measured once.
 #[cfg(target_arch = "x86_64")]
 fn counter_khz() -> Option<u128> {
     static KHZ: OnceLock<Option<u128>> = OnceLock::new();
@@ -109,7 +111,7 @@ fn counter_khz() -> Option<u128> {
     None
 }
 
-/// The counter and the clock at one moment: of some pairs that which was read fastest.
+/// Reads the counter and the clock together, keeping the fastest of several samples.
 #[cfg(target_arch = "x86_64")]
 fn counter_now() -> (u64, Instant) {
     let pair = || {

@@ -1,17 +1,17 @@
-//! A guest: booted, or restored from a saved state, and asked things through its agent.
+//! A guest, booted or restored from a saved state, and controlled through its agent.
 //!
 //! ```text
-//! boot ── agent answers ── set up ── save to a file ── (ends)
+//! boot ── agent replies ── set up ── save to a file ── (exits)
 //!                                        │
-//!             for each case: restore ── play ── kill
+//!             for each case: restore ── run ── kill
 //! ```
 //!
-//! A restored guest is the same in every byte: same empty disk, same clock, same process numbers, and the same
-//! random numbers too.
+//! Every restored guest is identical, including its empty disk, clock, process IDs and random
+//! numbers.
 //!
 //! Invariants:
-//! * every wait has a bound on this side, so a guest that hangs is an error and not a wait;
-//! * a guest that goes out of scope is killed.
+//! * Every wait has a host-side timeout, so a hung guest causes an error.
+//! * A guest that goes out of scope is killed.
 #![expect(
     clippy::wildcard_enum_match_arm,
     reason = "an answer of any other kind is the agent's mistake"
@@ -41,12 +41,12 @@ use std::time::{Duration, Instant};
 const BOOT: Duration = Duration::from_secs(120);
 /// How long QEMU may take to connect to our sockets.
 const CONNECT: Duration = Duration::from_secs(30);
-/// How much longer than the bound that the agent was given its answer may take.
+/// Extra time allowed for a reply, beyond the timeout given to the agent.
 const MARGIN: Duration = Duration::from_secs(20);
-/// Over which span its clock is compared with ours.
+/// The interval over which the guest's clock is compared with the host's.
 const CLOCK_CHECK: Duration = Duration::from_millis(700);
-/// How often a guest that dies while it boots is booted again: the newer kernel was seen to panic once in 46 boots
-/// under emulation.
+/// Maximum number of boot attempts. The newer kernel was seen to panic once in 46 boots under
+/// emulation.
 const BOOTS_MAX: u32 = 3;
 
 /// A running guest.
@@ -55,18 +55,18 @@ pub(crate) struct Guest {
     agent: Lines,
     qmp: Qmp,
     console: PathBuf,
-    /// The target that it uses; ends after it.
+    /// The iSCSI target that the guest uses, which stops after the guest.
     served: Option<Served>,
 }
 
 impl Guest {
-    /// Keeps the target as long as the guest.
+    /// Ties the target's lifetime to the guest's.
     pub(crate) fn with(mut self, served: Option<Served>) -> Self {
         self.served = served;
         self
     }
 
-    /// Boots, again when the guest dies while booting or its clock runs wrong; says why for each boot that failed.
+    /// Boots a guest, retrying if it dies or its clock is wrong. Adds a remark for each retry.
     pub(crate) fn boot(
         machine: &Machine,
         folder: &Path,
@@ -104,18 +104,18 @@ impl Guest {
         }
     }
 
-    /// Saves the state; the guest is over then.
+    /// Saves the guest's state and terminates it.
     pub(crate) fn save(mut self, to: &Path) -> Result<()> {
         self.qmp.save(to)
     }
 
-    /// Asks the agent. The bound is that of the work; the answer may take a little longer.
+    /// Sends a request to the agent. `timeout` covers the work; the reply gets an extra margin.
     pub(crate) fn ask(&mut self, request: &Request, bound: Duration) -> Result<Answer> {
         self.ask_within(request, bound + MARGIN)
             .map_err(|error| self.explain(error))
     }
 
-    /// Runs a program to its end.
+    /// Runs a program to completion.
     pub(crate) fn run(&mut self, argv: &[String], stdin: &str, bound: Duration) -> Result<Ended> {
         let request = Request::Run {
             argv: argv.to_vec(),
@@ -124,8 +124,8 @@ impl Guest {
         };
         let began = Instant::now();
         match self.ask(&request, bound)? {
-            // Bounds are the guest's to count. One that was over long before it was over here says that the guest's
-            // clock jumped, which is the machine's fault and nobody else's.
+            // The guest measures the timeout. If it expired much too early by the host's clock, the
+            // guest's clock has jumped, which is a failure of the machine rather than the test.
             Answer::Ended(ended) if ended.status.is_none() && began.elapsed() < bound / 2 => bail!(
                 "the guest's clock jumped: {bound:?} of it went by in {:?}",
                 began.elapsed()
@@ -135,7 +135,8 @@ impl Guest {
         }
     }
 
-    /// Its clock has to run as ours does: every wait inside is counted by it.
+    /// Checks that the guest's clock keeps pace with the host's, since it times every wait in the
+    /// guest.
     fn check_clock(&mut self) -> Result<()> {
         let (before, first, first_read) = self.uptime()?;
         sleep(CLOCK_CHECK);
@@ -152,7 +153,7 @@ impl Guest {
         Ok(())
     }
 
-    /// Its clock, between two looks at ours.
+    /// Returns the guest's uptime, between the host's times before and after reading it.
     fn uptime(&mut self) -> Result<(Instant, Duration, Instant)> {
         let asked = Instant::now();
         let ended = self.run(&["cat".into(), "/proc/uptime".into()], "", MARGIN)?;
@@ -161,31 +162,31 @@ impl Guest {
         Ok((asked, Duration::try_from_secs_f64(seconds)?, Instant::now()))
     }
 
-    /// The machine as a whole stands still until [`Self::go_on`].
+    /// Pauses the whole machine until [`Self::unpause`].
     pub(crate) fn stop(&mut self) -> Result<()> {
         self.qmp.stop()
     }
 
-    /// It goes on, as if no time had passed.
+    /// Resumes a paused machine, as if no time had passed.
     pub(crate) fn go_on(&mut self) -> Result<()> {
         self.qmp.go_on()
     }
 
-    /// The target of ours that it uses.
+    /// Returns the iSCSI target that the guest uses.
     pub(crate) fn served(&mut self) -> Result<&mut Served> {
         self.served
             .as_mut()
             .context("only a group with a target of ours has an outside")
     }
 
-    /// Ends the machine without warning, as a power cut would.
+    /// Kills the machine without warning, like a power cut.
     pub(crate) fn power_cut(&mut self) -> Result<()> {
         self.process.kill()?;
         self.process.wait()?;
         Ok(())
     }
 
-    /// Waits until the machine is no more (a watchdog, a power-off).
+    /// Waits for the machine to exit (watchdog or power-off), and returns whether it did.
     pub(crate) fn wait_for_end(&mut self, bound: Duration) -> Result<bool> {
         let deadline = Instant::now() + bound;
         while self.process.try_wait()?.is_none() {
@@ -197,7 +198,7 @@ impl Guest {
         Ok(true)
     }
 
-    /// The last lines of its console.
+    /// Returns the last lines of console output.
     pub(crate) fn console_tail(&self) -> String {
         let text = std::fs::read(&self.console).unwrap_or_default();
         let text = String::from_utf8_lossy(&text).replace('\r', "");
@@ -211,13 +212,13 @@ impl Guest {
         Ok(serde_json::from_str(&line)?)
     }
 
-    /// Adds to an error what the machine itself said.
+    /// Adds QEMU's stderr and the console output to an error.
     fn explain(&mut self, error: anyhow::Error) -> anyhow::Error {
         let mut said = String::new();
         if matches!(self.process.try_wait(), Ok(Some(_)))
             && let Some(mut pipe) = self.process.stderr.take()
         {
-            // Best effort: it is only to explain.
+            // Best effort: this is only for diagnostics.
             drop(pipe.read_to_string(&mut said));
         }
         let console = self.console_tail();
@@ -234,7 +235,7 @@ impl Guest {
         let sockets = std::env::temp_dir().join(format!("lab-{}-{serial}", std::process::id()));
         std::fs::create_dir_all(&sockets)?;
         let started = Self::start_with_sockets(machine, folder, saved, &sockets, serial);
-        // Connected or not, the names are of no more use.
+        // The socket files are no longer needed, whether or not QEMU connected.
         drop(std::fs::remove_dir_all(&sockets));
         started
     }
@@ -279,14 +280,14 @@ impl Guest {
 
 impl Drop for Guest {
     fn drop(&mut self) {
-        // Gone already is as good; and it has to be waited for, or it stays as a zombie.
+        // The process may have exited already. Reap it to avoid a zombie.
         drop(self.process.kill());
         drop(self.process.wait());
         drop(std::fs::remove_file(&self.console));
     }
 }
 
-/// QEMU's connection, as long as QEMU lives.
+/// Accepts QEMU's connection. Fails if QEMU exits first.
 fn accept(listener: &UnixListener, process: &mut Child) -> Result<UnixStream> {
     listener.set_nonblocking(true)?;
     let deadline = Instant::now() + CONNECT;

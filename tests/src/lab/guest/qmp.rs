@@ -1,4 +1,4 @@
-//! QEMU's control socket: just what saving and restoring a state, and stopping and continuing a machine, needs.
+//! A minimal client for QEMU's control socket: save, restore, pause and resume.
 
 use super::lines::Lines;
 use anyhow::{Context as _, Result, bail, ensure};
@@ -8,9 +8,9 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// How long QEMU may take for one answer.
+/// How long QEMU may take to reply.
 const ANSWER: Duration = Duration::from_secs(20);
-/// How long a state may take to be written or read.
+/// How long saving or loading a state may take.
 const MOVE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(10);
 
@@ -28,7 +28,7 @@ impl Qmp {
     /// Writes the machine's state to a file; the machine is stopped then.
     pub(crate) fn save(&mut self, to: &Path) -> Result<()> {
         self.command("stop", &json!({}))?;
-        // Without this QEMU keeps to the bandwidth of a network.
+        // By default, QEMU throttles migration to network speed.
         self.command(
             "migrate-set-parameters",
             &json!({ "max-bandwidth": 10_000_000_000_u64 }),
@@ -50,17 +50,17 @@ impl Qmp {
         }
     }
 
-    /// The machine stands still, its clocks too.
+    /// Pauses the machine, including its clocks.
     pub(crate) fn stop(&mut self) -> Result<()> {
         self.command("stop", &json!({})).map(drop)
     }
 
-    /// It goes on, as if no time had passed.
+    /// Resumes a paused machine, as if no time had passed.
     pub(crate) fn go_on(&mut self) -> Result<()> {
         self.command("cont", &json!({})).map(drop)
     }
 
-    /// Waits until a state is read, and lets the machine run.
+    /// Waits until the saved state has loaded, then starts the machine.
     pub(crate) fn resume(&mut self) -> Result<()> {
         let deadline = Instant::now() + MOVE;
         while self.command("query-status", &json!({}))?["status"] == "inmigrate" {
@@ -85,7 +85,7 @@ impl Qmp {
             if let Some(error) = answer.get("error") {
                 bail!("QEMU refused {name}: {error}");
             }
-            // Events come in between.
+            // Skip asynchronous events.
             if answer.get("return").is_some() {
                 return Ok(answer["return"].take());
             }

@@ -1,11 +1,13 @@
-//! A target of ours on the host, beside one guest: who logs in to it is not ours.
+//! Runs our iSCSI target on the host for one guest, to test it with third-party initiators.
 //!
 //! ```text
-//!   guest: open-iscsi ── virtio-net ── QEMU's user network, 10.0.2.2 ──► 127.0.0.1 ┐
-//!   guest: sd ── virtio-scsi ── scsi-block ── QEMU's own iSCSI driver ─────────────┴─► qctl target serve
+//!   guest: open-iscsi ── virtio-net ── QEMU user network, 10.0.2.2 ──► 127.0.0.1 ┐
+//!   guest: sd ── virtio-scsi ── scsi-block ── QEMU's iSCSI driver ───────────────┤
+//!                                                           qctl target serve ◄──┘
 //! ```
 //!
-//! It listens at two ports: open-iscsi takes a second session to one address and port for a double.
+//! The target listens on two ports, because open-iscsi treats a second session to the same address
+//! and port as a duplicate.
 
 use anyhow::{Context as _, Result};
 use quorum::keeper::die_with_parent;
@@ -20,7 +22,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The target's name.
 const NAME: &str = "iqn.2026-01.lab:ours";
 
-/// It runs until this is dropped.
+/// A target process, which is killed on drop.
 #[derive(Debug)]
 pub(crate) struct Served {
     process: Child,
@@ -30,7 +32,7 @@ pub(crate) struct Served {
 }
 
 impl Served {
-    /// Starts it on a new file in this folder.
+    /// Starts the target on a new file in this directory.
     pub(crate) fn start(qctl: &Path, folder: &Path) -> Result<Self> {
         static SERIAL: AtomicU64 = AtomicU64::new(0);
         let serial = SERIAL.fetch_add(1, Ordering::Relaxed);
@@ -46,7 +48,7 @@ impl Served {
         Ok(served)
     }
 
-    /// It loses its power, and comes back where it was. Only what stands in its files is left.
+    /// Kills the target and restarts it on the same ports. Only its files survive.
     pub(crate) fn power_cycle(&mut self) -> Result<()> {
         self.process.kill()?;
         self.process.wait()?;
@@ -54,7 +56,7 @@ impl Served {
         self.listens().map(drop)
     }
 
-    /// Waits until it listens, and tells where.
+    /// Waits until the target is listening, and returns its portals.
     fn listens(&mut self) -> Result<Vec<String>> {
         let mut line = String::new();
         let stdout = self.process.stdout.take().context("it was asked for")?;
@@ -66,29 +68,30 @@ impl Served {
         Ok(portals.map(str::to_owned).collect())
     }
 
-    /// What it is for a node outside of the guest.
+    /// Returns the target's URL for nodes outside the guest.
     pub(crate) fn url(&self) -> String {
         format!("iscsi://{}/{NAME}/0", self.portals[0])
     }
 
-    /// Where a node outside of the guest keeps its files: no other case's nodes are on its host.
+    /// Returns the directory for nodes outside the guest, which isolates them from other cases'
+    /// nodes.
     pub(crate) fn host_files(&self) -> PathBuf {
         self.file.with_extension("host")
     }
 
-    /// Writes to its medium, past every reservation.
+    /// Writes directly to the backing file, bypassing reservations.
     pub(crate) fn write(&self, offset: u64, byte: u8, length: u32) -> Result<()> {
         let file = std::fs::OpenOptions::new().write(true).open(&self.file)?;
         Ok(file.write_all_at(&vec![byte; length as usize], offset)?)
     }
 
-    /// QEMU's devices: a network, and a disk for each of these initiators.
+    /// Returns the QEMU arguments for a network, and for one disk per initiator.
     pub(crate) fn devices(&self, drives: &[String]) -> Vec<String> {
         let mut words = vec![
             "-netdev".to_owned(),
             "user,id=net".to_owned(),
             "-device".to_owned(),
-            // No ROM: nobody boots from it.
+            // No ROM, since the guest does not boot from the network.
             "virtio-net-pci,netdev=net,romfile=".to_owned(),
             "-device".to_owned(),
             "virtio-scsi-pci,id=scsi".to_owned(),
@@ -108,7 +111,7 @@ impl Served {
         words
     }
 
-    /// What the set-up of its guest begins with: how the guest reaches it.
+    /// Returns the start of the guest's setup script: variables with the target's name and ports.
     pub(crate) fn prologue(&self) -> String {
         let mut text = format!("target={NAME}\n");
         for (index, portal) in self.portals.iter().enumerate() {
@@ -125,7 +128,8 @@ fn serve(qctl: &Path, file: &Path, portals: &[String]) -> Result<Child> {
     command
         .args(["--json", "target", "serve", "--size=64MiB", "--iqn", NAME])
         .args(portals.iter().map(|portal| format!("--listen={portal}")))
-        // One disk for all guests: what a kernel remembers by it, it remembers right.
+        // Use one serial number for all guests, so that anything a kernel remembers by it stays
+        // valid.
         .args(["--serial=LAB0002", "--file"])
         .arg(file)
         .stdin(Stdio::null())

@@ -1,4 +1,5 @@
-//! A writer of cpio archives in the "newc" format, which the kernel unpacks as its first file system.
+//! A writer of cpio archives in the "newc" format, which the kernel unpacks as its first file
+//! system.
 //!
 //! ```text
 //! entry   "070701", 13 fields of 8 hex digits, name, NUL, pad to 4, data, pad to 4
@@ -6,9 +7,9 @@
 //! end     an entry named "TRAILER!!!"
 //! ```
 //!
-//! (Linux, Documentation/driver-api/early-userspace/buffer-format.rst.) Parents come before their children, names
-//! are sorted and times are zero: equal contents make equal archives. Device nodes are left to devtmpfs, so no root
-//! is needed.
+//! (Linux, Documentation/driver-api/early-userspace/buffer-format.rst.) Parents come before their
+//! children, names are sorted and times are zero: equal contents make equal archives. Device nodes
+//! are left to devtmpfs, so no root is needed.
 
 use std::collections::BTreeMap;
 
@@ -19,12 +20,12 @@ const LINK: u32 = 0o120_777;
 /// An archive under construction.
 #[derive(Default)]
 pub(crate) struct Cpio {
-    /// By path without a leading slash. Sorted, so that `a` comes before `a/b`.
+    /// The entries, by path without a leading slash. Sorted, so that `a` comes before `a/b`.
     entries: BTreeMap<String, (u32, Vec<u8>)>,
 }
 
 impl Cpio {
-    /// Adds a folder and those above it.
+    /// Adds a directory and its parents.
     pub(crate) fn folder(&mut self, path: &str) {
         let path = path.trim_matches('/');
         let mut end = 0;
@@ -38,7 +39,7 @@ impl Cpio {
         }
     }
 
-    /// Adds a file that may be executed. The last of equal names stays.
+    /// Adds an executable file, replacing any entry with the same path.
     pub(crate) fn file(&mut self, path: &str, content: Vec<u8>) {
         self.put(path, PROGRAM, content);
     }
@@ -116,7 +117,7 @@ mod tests {
 
     #[test]
     fn the_archive_is_what_cpio_itself_reads_back() {
-        // Only where the program is there: the format is also pinned by the bytes above.
+        // Skipped if `cpio` is not installed. The byte-level test above also covers the format.
         let mut cpio = Cpio::default();
         cpio.file("d/f", vec![7; 4097]);
         let listed = std::process::Command::new("cpio")

@@ -1,12 +1,13 @@
-//! Which shared libraries a program needs: the `DT_NEEDED` names and the interpreter of an ELF file.
+//! Lists an ELF file's shared libraries (`DT_NEEDED`) and interpreter.
 //!
-//! Read by the lab and not by `ldd`, for what is resolved are the libraries of the unpacked packages, not the
-//! host's. 64-bit little-endian files only; anything else needs nothing.
+//! `ldd` is not used, because the names must resolve to the unpacked packages rather than the
+//! host's libraries. Only 64-bit little-endian files are parsed; other files have no dependencies.
 //!
 //! ```text
-//! header: program headers at 0x20, their size at 0x36, their number at 0x38
-//! program header: type 0, offset 8, virtual address 0x10, size in file 0x20     (LOAD 1, DYNAMIC 2, INTERP 3)
-//! dynamic entry: tag 0, value 8                                                  (NEEDED 1, STRTAB 5)
+//! header:          program headers at 0x20, their size at 0x36, their number at 0x38
+//! program header:  type 0, offset 8, virtual address 0x10, size in file 0x20
+//!                  (types: LOAD 1, DYNAMIC 2, INTERP 3)
+//! dynamic entry:   tag 0, value 8 (tags: NEEDED 1, STRTAB 5)
 //! ```
 
 const LOAD: u32 = 1;
@@ -15,7 +16,7 @@ const INTERPRETER: u32 = 3;
 const TAG_NEEDED: u64 = 1;
 const TAG_STRING_TABLE: u64 = 5;
 
-/// A segment: where it is in the file, where in memory, how long.
+/// A segment's type, file offset, virtual address and length.
 struct Segment {
     kind: u32,
     offset: usize,
@@ -74,7 +75,7 @@ fn segments(elf: &[u8]) -> Option<Vec<Segment>> {
         .collect()
 }
 
-/// Where in the file an address of memory lies.
+/// Converts a virtual address to a file offset.
 fn in_file(segments: &[Segment], address: u64) -> Option<usize> {
     segments
         .iter()

@@ -1,7 +1,7 @@
-//! fence_scsi for a guest: the agent that Pacemaker cuts nodes off with, and the Python that runs it.
+//! Adds Pacemaker's fence agent fence_scsi, and the Python that runs it, to a guest.
 //!
-//! pycurl, which the agents' common module imports and fence_scsi never uses, is an empty module here: it would bring two
-//! dozen libraries.
+//! The agents' common module imports pycurl, which fence_scsi never uses. It is replaced by an
+//! empty module, to avoid two dozen libraries.
 
 use super::tools::Tools;
 use crate::packages::Suite;
@@ -21,7 +21,7 @@ const PACKAGES: [&str; 8] = [
     "libexpat1",
 ];
 
-/// What of them goes into the guest, each with everything below.
+/// The paths that are copied recursively from the packages into the guest.
 const PARTS: [&str; 4] = [
     "usr/sbin/fence_scsi",
     "usr/share/fence",
@@ -29,10 +29,10 @@ const PARTS: [&str; 4] = [
     "usr/lib/python3/dist-packages",
 ];
 
-/// The interpreter, and where the guest looks for it.
+/// The interpreter's path in the package, and its path in the guest.
 const PYTHON: [&str; 2] = ["usr/bin/python3.11", "usr/bin/python3"];
 
-/// Path in the guest, and file here.
+/// Returns the files to install, as a map from guest path to host path.
 pub(super) fn files(paths: &Paths, tools: &Tools) -> Result<BTreeMap<String, PathBuf>> {
     let folders = Suite::open(paths, "bookworm")?.unpack(&PACKAGES)?;
     let tools = tools.with(&folders);
@@ -48,7 +48,7 @@ pub(super) fn files(paths: &Paths, tools: &Tools) -> Result<BTreeMap<String, Pat
     }
     let programs: Vec<PathBuf> = files.values().cloned().collect();
     for program in programs {
-        // Modules of Python whose libraries are not there are not used by the agent.
+        // Ignore missing libraries: the agent does not use the Python modules that need them.
         let mut libraries = BTreeMap::new();
         if tools.add_libraries(&program, &mut libraries).is_ok() {
             files.extend(libraries);
@@ -60,7 +60,7 @@ pub(super) fn files(paths: &Paths, tools: &Tools) -> Result<BTreeMap<String, Pat
     Ok(files)
 }
 
-/// A file, or all files below a folder.
+/// Adds a file, or a directory's files recursively.
 fn add(root: &Path, part: &Path, files: &mut BTreeMap<String, PathBuf>) -> Result<()> {
     let here = root.join(part);
     if here.is_dir() {

@@ -13,9 +13,9 @@ use std::path::{Path, PathBuf};
 struct Known {
     name: &'static str,
     suite: &'static str,
-    /// The series of a kernel that the suite keeps beside its newest; none: the newest.
+    /// The series of an older kernel that the suite still carries, or `None` for the newest.
     series: Option<&'static str>,
-    /// Why a lab without it is still a lab; none: it is not.
+    /// Why the lab may run without this kernel, or `None` if it is required.
     optional: Option<&'static str>,
 }
 
@@ -43,19 +43,19 @@ const KERNELS: [Known; 3] = [
 /// A kernel, ready to boot.
 #[derive(Debug)]
 pub(crate) struct Kernel {
-    /// As Debian calls it, such as `6.1.0-56-amd64`.
+    /// The Debian version string, such as `6.1.0-56-amd64`.
     pub(crate) version: String,
     /// The ELF that QEMU boots.
     pub(crate) vmlinux: PathBuf,
-    /// Module files by plain name.
+    /// The module files, by normalised name.
     modules: BTreeMap<String, PathBuf>,
-    /// Where modules go that had to be decompressed.
+    /// The directory for decompressed modules.
     decompressed: PathBuf,
-    /// What was done without, to be said.
+    /// Notes on fallbacks, for the final report.
     pub(crate) remarks: Vec<String>,
 }
 
-/// May the lab go on without this kernel? And is there such a kernel at all?
+/// Returns whether the lab may run without this kernel, or `None` if the name is unknown.
 pub(crate) fn is_optional(name: &str) -> Option<bool> {
     KERNELS
         .iter()
@@ -64,7 +64,7 @@ pub(crate) fn is_optional(name: &str) -> Option<bool> {
 }
 
 impl Kernel {
-    /// Gets a kernel: the newest that its suite serves, of its series if it has one.
+    /// Fetches the newest kernel of the suite, within the series if one is specified.
     pub(crate) fn get(paths: &Paths, tools: &Tools, name: &str) -> Result<Self> {
         let known = KERNELS
             .iter()
@@ -121,7 +121,7 @@ impl Kernel {
         })
     }
 
-    /// The modules to load for these, in order.
+    /// Returns the wanted modules and their dependencies, in load order.
     pub(crate) fn load_order(&self, tools: &Tools, wanted: &[String]) -> Result<Vec<String>> {
         modinfo::load_order(wanted, &mut |name| {
             Ok(self
@@ -130,7 +130,7 @@ impl Kernel {
         })
     }
 
-    /// A module's bytes; none when the kernel has it built in, or not at all.
+    /// Returns a module's contents, or `None` if it is built in or missing.
     pub(crate) fn module(&self, tools: &Tools, name: &str) -> Result<Option<Vec<u8>>> {
         let Some(file) = self.modules.get(name) else {
             return Ok(None);
@@ -155,7 +155,7 @@ fn newest_of(series: &str, packages: &[String]) -> Option<String> {
             .strip_prefix(series)?
             .strip_prefix('.')?
             .split_once('+')?;
-        // Others are for clouds, for real time, unsigned, or symbols alone.
+        // Skip the cloud, real-time, unsigned and debug-symbol packages.
         let (_, flavour) = build.split_once('-')?;
         (flavour == "amd64").then(|| patch.parse().ok())?
     };
@@ -189,7 +189,7 @@ fn extract(tools: &Tools, image: &Path, to: &Path) -> Result<()> {
     write_whole(to, &elf)
 }
 
-/// A file that is there is whole: written beside its place, then renamed.
+/// Writes a file atomically, by renaming a temporary file.
 fn write_whole(to: &Path, bytes: &[u8]) -> Result<()> {
     let beside = to.with_extension(format!("part{}", std::process::id()));
     std::fs::write(&beside, bytes)?;

@@ -1,6 +1,7 @@
-//! What a guest is made of: a kernel, and one archive that is its whole file system.
+//! A guest image: a kernel, and one archive with the whole file system.
 //!
-//! One image serves every group of a kernel: it has the modules of all of them, and the group says which are loaded.
+//! All groups with the same kernel share one image. It contains all their modules, and each group
+//! selects which to load.
 
 mod cpio;
 mod elf;
@@ -19,16 +20,16 @@ use cpio::Cpio;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// What must be loaded before the agent can be heard.
+/// The modules that the agent needs to communicate.
 const BASE_MODULES: [&str; 2] = ["virtio_pci", "virtio_console"];
 
-/// Root, and somebody with no privilege at all.
+/// The password file, with root and an unprivileged user.
 const PASSWD: &[u8] = b"root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/tmp:/bin/sh\n";
 
 /// Builds a kernel's archive and writes it to `to`.
 ///
-/// `modules` are those of every group, `programs` our own, and the scripts of the cases: path here, and name in the
-/// guest. With `fence_scsi` that agent is in it too.
+/// `modules` lists the modules of all groups. `programs` lists our programs and the cases' scripts,
+/// as (host path, name in the guest). `fence_scsi` adds that agent.
 pub(crate) fn build(
     paths: &Paths,
     fence_scsi: bool,
@@ -90,7 +91,7 @@ pub(crate) fn module_path(name: &str) -> String {
     format!("/m/{name}.ko")
 }
 
-/// Busybox and its applets as links; those that the image has as real programs are left out.
+/// Adds busybox, with a link in `/bin` for each applet.
 fn add_busybox(cpio: &mut Cpio, tools: &Tools) -> Result<()> {
     let busybox = tools.busybox()?;
     let output = Command::new(&busybox)
@@ -99,7 +100,7 @@ fn add_busybox(cpio: &mut Cpio, tools: &Tools) -> Result<()> {
         .context("ask busybox for its applets")?;
     ensure!(output.status.success(), "busybox --list failed");
     for applet in String::from_utf8_lossy(&output.stdout).lines() {
-        // Linking it over itself would leave nothing to run.
+        // Do not replace busybox with a link to itself.
         if applet != "busybox" {
             cpio.link(&format!("bin/{applet}"), "busybox");
         }

@@ -1,8 +1,8 @@
-//! What a kernel module says of itself, and the order in which modules must be loaded.
+//! Reads kernel module metadata, and computes the load order.
 //!
-//! A module has a section `.modinfo` of NUL-terminated `key=value` strings; `depends` lists the modules that must be
-//! there before it, `softdep=pre:` those that should. The section is found by its strings rather than through the
-//! ELF headers: the keys are unmistakable, and the packages carry no `modules.dep`.
+//! A module's `.modinfo` section holds NUL-terminated `key=value` strings. `depends` lists hard
+//! dependencies, and `softdep=pre:` soft ones. The packages have no `modules.dep`. The keys are
+//! distinctive, so they are found by scanning rather than through the ELF headers.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ pub(crate) fn values(module: &[u8], key: &str) -> Vec<String> {
         .collect()
 }
 
-/// What must (or, for `softdep`, should) be loaded before a module.
+/// Returns a module's hard and soft dependencies.
 pub(crate) fn dependencies(module: &[u8]) -> Vec<String> {
     let mut names = Vec::new();
     for list in values(module, "depends") {
@@ -32,12 +32,13 @@ pub(crate) fn dependencies(module: &[u8]) -> Vec<String> {
     names
 }
 
-/// Modules are called with `_` and with `-` alike.
+/// Normalises a module name, in which `-` and `_` are interchangeable.
 pub(crate) fn plain(name: &str) -> String {
     name.replace('-', "_")
 }
 
-/// The modules to load for these, each after what it depends on. What is not a module is built in.
+/// Returns the wanted modules and their dependencies, dependencies first. A name without a module
+/// file is assumed to be built in.
 pub(crate) fn load_order(
     wanted: &[String],
     dependencies_of: &mut impl FnMut(&str) -> anyhow::Result<Option<Vec<String>>>,
@@ -56,7 +57,7 @@ fn visit(
     seen: &mut BTreeMap<String, ()>,
     order: &mut Vec<String>,
 ) -> anyhow::Result<()> {
-    // Entered before its dependencies: a circle (of soft ones) ends here.
+    // Mark the module before visiting its dependencies, to break cycles of soft dependencies.
     if seen.insert(name.to_owned(), ()).is_some() {
         return Ok(());
     }

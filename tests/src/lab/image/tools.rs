@@ -1,7 +1,7 @@
-//! Userland packages: what goes into a guest, and the decompressors that the host itself needs.
+//! Userland packages: the guests' tools, and the decompressors that the host needs.
 //!
-//! All of Debian 12, whatever the host runs: programs come with the libraries of the same packages. The decompressors
-//! are run on the host through those packages' own loader, so they need not be installed either.
+//! All packages, including the libraries, come from Debian 12 regardless of the host. The
+//! decompressors run on the host through the packaged loader, so they need not be installed.
 
 use super::elf;
 use super::vmlinux::Packing;
@@ -13,7 +13,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// The packages: for what they are there, or whose libraries.
+/// The tools' packages, and those of their libraries.
 const PACKAGES: [&str; 42] = [
     "busybox-static",
     "sg3-utils",
@@ -97,7 +97,7 @@ const PROGRAM_FOLDERS: [&str; 4] = ["usr/bin", "usr/sbin", "bin", "sbin"];
 #[derive(Debug)]
 pub(crate) struct Tools {
     folders: Vec<PathBuf>,
-    /// What was done without, to be said.
+    /// Notes on fallbacks, for the final report.
     pub(crate) remarks: Vec<String>,
 }
 
@@ -116,7 +116,7 @@ impl Tools {
         self.program("busybox")
     }
 
-    /// Every program of a guest with every library that it needs: path in the guest, and file here.
+    /// Returns the guest's programs and their libraries, as a map from guest path to host path.
     pub(crate) fn guest_files(&self) -> Result<BTreeMap<String, PathBuf>> {
         let mut files = BTreeMap::new();
         for name in PROGRAMS {
@@ -133,7 +133,7 @@ impl Tools {
         Ok(files)
     }
 
-    /// These packages' files too, for programs that want their libraries.
+    /// Returns a copy that also searches these package directories for libraries.
     pub(super) fn with(&self, folders: &[PathBuf]) -> Self {
         Self {
             folders: self.folders.iter().chain(folders).cloned().collect(),
@@ -164,7 +164,6 @@ impl Tools {
         Ok(())
     }
 
-    /// Undoes a compression.
     pub(crate) fn decompress(&self, packing: Packing, bytes: &[u8]) -> Result<Vec<u8>> {
         let program = self.program(match packing {
             Packing::Xz => "xz",
@@ -190,7 +189,7 @@ impl Tools {
             .with_context(|| format!("run {}", program.display()))?;
         let mut input = child.stdin.take().context("no pipe")?;
         let output = std::thread::scope(|scope| {
-            // An error here is one of the program, which says it itself.
+            // A write error means that the program failed, which it reports itself.
             scope.spawn(move || drop(input.write_all(bytes)));
             child.wait_with_output()
         })?;

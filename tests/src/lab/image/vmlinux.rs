@@ -1,19 +1,21 @@
-//! The kernel itself out of a bzImage.
+//! Extracts the kernel from a bzImage.
 //!
-//! QEMU boots the uncompressed ELF through its PVH entry, without firmware worth the name and without the guest's
-//! own decompression, which under emulation takes longer than the whole rest of the boot.
+//! QEMU boots the uncompressed ELF through its PVH entry, with minimal firmware. This avoids
+//! decompression in the guest, which under emulation takes longer than the rest of the boot.
 //!
 //! ```text
-//! bzImage: number of setup sectors at 0x1F1; in the setup header: "HdrS" at 0x202, payload offset at 0x248 and length
-//!          at 0x24C, counted from the end of the setup sectors. The payload is XZ (Debian 12) or ZSTD; its last
-//!          4 bytes are the size of what is in it, and no part of the compressed stream.
+//! 0x1F1  number of setup sectors
+//! 0x202  "HdrS"
+//! 0x248  payload offset, from the end of the setup sectors
+//! 0x24C  payload length
 //! ```
 //!
-//! (Linux, Documentation/arch/x86/boot.rst.)
+//! The payload is XZ (Debian 12) or ZSTD. Its last 4 bytes hold the uncompressed size, and are not
+//! part of the compressed stream (Linux, Documentation/arch/x86/boot.rst).
 
 use anyhow::{Context as _, Result, bail, ensure};
 
-/// How a payload is compressed: the program that undoes it.
+/// A payload's compression format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Packing {
     Xz,
@@ -34,7 +36,7 @@ pub(crate) fn payload(image: &[u8]) -> Result<(Packing, &[u8])> {
         Ok(usize::try_from(u32::from_le_bytes(bytes))?)
     };
     let setup_sectors = match image[0x1F1] {
-        0 => 4, // as the boot protocol has it
+        0 => 4, // as the boot protocol specifies
         sectors => usize::from(sectors),
     };
     let start = (setup_sectors + 1) * 512 + word(0x248)?;

@@ -1,10 +1,11 @@
-//! Debian packages: resolved, downloaded and unpacked, never installed, and without root.
+//! Resolves, downloads and unpacks Debian packages, without root and without installing them.
 //!
 //! Invariants:
-//! * the machine's own package state is not touched: lists, caches and sources are private to the lab;
-//! * a download is keyed by the file name that the mirror gives it, which has the version; a newer version is
-//!   another file, and an older one stays usable when the mirror cannot be reached (which is said);
-//! * a package is unpacked beside its place and then renamed to it: a folder that is there is whole.
+//! * The host's package state is untouched: the lab has private lists, caches and sources.
+//! * A download is keyed by the mirror's file name, which includes the version. An older version
+//!   therefore stays usable if the mirror is unreachable, and the lab reports that.
+//! * A package is unpacked into a temporary directory and then renamed, so an existing directory is
+//!   complete.
 
 mod source;
 
@@ -14,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-/// What the host must have; the rest is downloaded.
+/// The programs that the host must have, with their packages. Everything else is downloaded.
 pub(crate) const HOST_PROGRAMS: [(&str, &str); 4] = [
     ("qemu-system-x86_64", "qemu-system-x86"),
     ("apt-get", "apt"),
@@ -25,15 +26,15 @@ pub(crate) const HOST_PROGRAMS: [(&str, &str); 4] = [
 /// How old a suite's lists may be before they are fetched again.
 const LISTS_AGE: Duration = Duration::from_secs(24 * 3600);
 
-/// One suite of Debian, with the lab's own lists of it.
+/// A Debian suite, with the lab's private package lists.
 pub(crate) struct Suite {
     root: PathBuf,
     paths: Paths,
-    /// What could not be done, and was done without.
+    /// Notes on fallbacks, for the final report.
     pub(crate) remarks: Vec<String>,
 }
 
-/// What is missing on this host, in words that can be followed.
+/// Checks for the required host programs, and explains how to install missing ones.
 pub(crate) fn check_host() -> Result<()> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let found =
@@ -98,13 +99,13 @@ impl Suite {
             .collect())
     }
 
-    /// The packages whose names begin so.
+    /// Returns the package names with this prefix.
     pub(crate) fn names(&self, start: &str) -> Result<Vec<String>> {
         let text = self.apt("apt-cache", &["pkgnames", start])?;
         Ok(text.lines().map(|line| line.trim().to_owned()).collect())
     }
 
-    /// Downloads and unpacks packages; gives the folders, in the same order.
+    /// Downloads and unpacks packages, and returns their directories in the same order.
     pub(crate) fn unpack(&self, packages: &[&str]) -> Result<Vec<PathBuf>> {
         let mut arguments = vec!["download", "--print-uris"];
         arguments.extend(packages);
@@ -183,12 +184,12 @@ impl Suite {
             .args(["-o", "Dir::Etc::sourceparts=/dev/null"])
             .arg("-o")
             .arg(option("Dir::State::lists", &self.root.join("lists")))
-            // What is installed here must not sway which version is taken.
+            // The host's installed packages must not affect the choice of version.
             .arg("-o")
             .arg(option("Dir::State::status", &self.root.join("status")))
             .arg("-o")
             .arg(option("Dir::Cache", &self.root.join("cache")))
-            // The folders are ours and hold nothing secret: no need of apt's own user, who may not reach them.
+            // apt's sandbox user may be unable to access these directories, which hold no secrets.
             .args(["-o", "APT::Sandbox::User=root"])
             .args([
                 "-o",
@@ -211,7 +212,7 @@ impl Suite {
     }
 }
 
-/// `'URI' FILE BYTES HASH` of `apt-get download --print-uris`.
+/// Parses a line `'URI' FILE BYTES HASH` from `apt-get download --print-uris`.
 fn parse_uri_line(line: &str) -> Option<(String, u64)> {
     let mut words = line.strip_prefix('\'')?.split_whitespace();
     let _uri = words.next()?;

@@ -1,17 +1,17 @@
-//! Which mirror of Debian this machine uses.
+//! Finds the host's Debian mirror.
 //!
-//! The lab asks the same one: it is the one that can be reached. Both ways to write sources are read: one line
-//! each (`*.list`), and paragraphs (`*.sources`). What is no mirror of Debian is passed over.
+//! The lab uses the same mirror, since it is known to be reachable. Both source formats are read:
+//! one-line (`*.list`) and paragraphs (`*.sources`). Non-Debian sources are skipped.
 
-/// Asked when the machine names no mirror (it is no Debian, but has apt).
+/// The mirror to use if the host has apt but no Debian source.
 pub(crate) const FALLBACK: &str = "http://deb.debian.org/debian";
 
-/// The archive that everything comes from.
+/// The main archive.
 pub(crate) const MAIN: &str = "/debian";
-/// The archive of security updates, where the newest kernel of a stable Debian is.
+/// The security archive, which has the newest kernel of a stable Debian release.
 pub(crate) const SECURITY: &str = "/debian-security";
 
-/// The first mirror of one of Debian's archives that a file of sources names.
+/// Returns the first mirror of `archive` in a sources file.
 pub(crate) fn debian_mirror(text: &str, archive: &str) -> Option<String> {
     text.lines().find_map(|line| {
         let line = line.trim();

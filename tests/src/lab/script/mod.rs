@@ -1,50 +1,55 @@
-//! The language of cases.
+//! The script language for test cases.
 //!
-//! A case is a file that reads as a story: what is done, and indented under it what must come of it.
+//! A case is a file of steps, each followed by its indented expectations.
 //!
 //! ```text
-//! # A second registrant's RESERVE is refused.        the first paragraph of comments says what and why
-//! bound 60s                                          how long the whole case may take (default 60s)
-//! only all                                           left out of the core set
-//! times 5                                            played so often with --all
+//! # A second RESERVE is refused.        the opening comment explains what is tested, and why
+//! bound 60s                             timeout for the whole case (default 60s)
+//! only all                              excluded from the core set
+//! times 5                               number of runs with --all
 //!
-//! a: qctl disk pr register {sd} --key 0xa1           a command on the nexus a; {sd} is its disk
+//! a: qctl disk pr register {sd} --key 0xa1
+//!                                       runs a command on nexus a; {sd} is its disk
 //! b: qctl disk pr reserve {sd} --key 0xb2
-//!   exit 24                                          without a word: exit 0
-//!   err conflict                                     also: out TEXT, json PATH VALUE, stuck
-//!   same as: sg_persist --out ...                    another program that must do the very same (`compare`)
-//! observe c                                          read by sg_persist, through c: judged by no code of ours
-//!   keys 0xa1 0xb2                                   also: keys none
-//!   holder 0xa1 we                                   also: holder none
-//!   full a=0xa1,holder b=0xb2                        READ FULL STATUS, by nexus
-//! write a 8 0x5a 1                                   1 block of 0x5a at block 8, past the page cache
+//!   exit 24                             default: exit 0
+//!   err conflict                        also: out TEXT, json PATH VALUE, stuck
+//!   same as: sg_persist --out ...       a command that must behave identically (`compare`)
+//! observe c                             reads the state through c, with sg_persist rather
+//!                                       than our own code
+//!   keys 0xa1 0xb2                      also: keys none
+//!   holder 0xa1 we                      also: holder none
+//!   full a=0xa1,holder b=0xb2           READ FULL STATUS, by nexus
+//! write a 8 0x5a 1                      writes 1 block of 0x5a at block 8, with direct I/O
 //!   errno EBADE
-//! media b 8 0x00 1                                   what is on the medium there
-//! start owner on a: qctl arbitrate {sd} --json       goes on while the story does
-//! event owner 20s event=owner                        a line of JSON with these fields; each line is seen once
-//! never owner event=lost                             no such line so far
-//! until 60s prints owner A                           a line that begins with this word
+//! media b 8 0x00 1                      checks the medium's contents
+//! start owner on a: qctl arbitrate {sd} --json
+//!                                       starts a background process
+//! event owner 20s event=owner           waits for a JSON line with these fields; each line
+//!                                       is consumed once
+//! never owner event=lost                checks that there is no such line so far
+//! until 60s prints owner A              waits for a line that starts with this word
 //! signal owner KILL
-//! wait owner 10s                                     its end
+//! wait owner 10s                        waits for the process to exit
 //!   exit 137
-//! until 10s observe b                                again and again until it is as expected
+//! until 10s observe b                   retries until the expectations hold
 //!   keys none
-//! within 90s guest: slow thing                       how long this one command may take (default 30s)
+//! within 90s guest: slow thing          timeout for this command (default 30s)
 //! sleep 500ms
-//! gone 20s                                           the guest itself ends (a watchdog)
-//! power-cut                                          the machine is killed, and started again over the same disk; what
-//!                                                    NAME has printed until then is in the new guest's /tmp/NAME.printed
-//! machine stop                                       the guest as a whole stands still, its clocks too
-//! machine continue                                   it goes on, as if no time had passed
-//! target power-cycle                                 our target on the host loses its power, and has it again (group `served`)
-//! start next outside: qctl arbitrate {url} --json    on the host, against the same target of ours (group `served`);
-//!                                                    {host} is a folder for that host's files
-//! repeat 3                                           the steps up to `end`, so often
+//! gone 20s                              waits for the guest to exit (a watchdog)
+//! power-cut                             kills the guest and restarts it on the same disk;
+//!                                       NAME's earlier output is then in /tmp/NAME.printed
+//! machine stop                          pauses the whole guest, including its clocks
+//! machine continue                      resumes the guest, as if no time had passed
+//! target power-cycle                    power-cycles our target on the host (`served` groups)
+//! start next outside: qctl arbitrate {url} --json
+//!                                       runs on the host, against that target; {host} is a
+//!                                       directory for that node's files
+//! repeat 3                              runs the steps up to `end` this many times
 //! end
-//! print                                              shows what the last command printed in the lab's report
+//! print                                 adds the last command's output to the report
 //! ```
 //!
-//! Words are split at blanks; `'...'` keeps blanks together.
+//! Words are split at whitespace, except inside `'...'`.
 
 mod parse;
 mod words;
@@ -53,30 +58,31 @@ pub(crate) use parse::parse;
 
 use std::time::Duration;
 
-/// The node that is no node of the guest: the host.
+/// The node name that refers to the host rather than the guest.
 pub(crate) const OUTSIDE: &str = "outside";
 
-/// A case.
+/// A parsed test case.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Case {
     pub(crate) group: String,
     pub(crate) name: String,
-    /// The first sentence of its comment.
+    /// The first sentence of the opening comment.
     pub(crate) title: String,
     pub(crate) bound: Duration,
     pub(crate) only_all: bool,
-    /// How often it is played with --all.
+    /// Number of runs with `--all`.
     pub(crate) times: u32,
     pub(crate) steps: Vec<Step>,
 }
 
 impl Case {
-    /// As it is listed and filtered.
+    /// Returns `group/name`, as used for listing and filtering.
     pub(crate) fn full_name(&self) -> String {
         format!("{}/{}", self.group, self.name)
     }
 
-    /// Does it wait most of its time for spans to pass, and leave the processors alone? Who arbitrates does.
+    /// Returns whether the case mostly waits rather than using the CPU, as cases with an arbiter
+    /// do.
     pub(crate) fn waits(&self) -> bool {
         let is_arbiter = |word: &String| word.contains("arbitrate") || word.contains("daemon ");
         let arbitrates = |argv: &[String]| argv.iter().any(is_arbiter);
@@ -84,7 +90,7 @@ impl Case {
             .any(|step| matches!(&step.act, Act::Start { argv, .. } if arbitrates(argv)))
     }
 
-    /// Is it played twice, by qctl and by the tools that everybody knows?
+    /// Returns whether the case runs twice, with qctl and with the standard tools.
     pub(crate) fn is_comparison(&self) -> bool {
         self.steps.iter().any(|step| step.peer.is_some())
     }
@@ -93,19 +99,19 @@ impl Case {
 /// One step of a case.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Step {
-    /// Where it is in its file, from 1.
+    /// The line number, starting at 1.
     pub(crate) line: usize,
-    /// Its text, for messages.
+    /// The source text, for messages.
     pub(crate) text: String,
     pub(crate) act: Act,
-    /// Tried again until it is as expected, at most so long.
+    /// How long to retry the step until its expectations hold.
     pub(crate) until: Option<Duration>,
     pub(crate) expects: Vec<Expect>,
-    /// What another program would be told for the same.
+    /// The equivalent command line for another program.
     pub(crate) peer: Option<Vec<String>>,
 }
 
-/// What is done.
+/// A step's action.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Act {
     Run {
@@ -163,22 +169,22 @@ pub(crate) enum Act {
     Print,
 }
 
-/// What must come of a step.
+/// An expectation about a step's result.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Expect {
     /// The exit status.
     Exit(i32),
-    /// It sits in the kernel and cannot even be killed.
+    /// The process is stuck in the kernel and cannot be killed.
     Stuck,
     /// Stdout has this text.
     Out(String),
     /// Stderr has this text.
     Err(String),
-    /// Neither has this text.
+    /// Neither stdout nor stderr contains this text.
     Not(String),
-    /// Stdout is a document of JSON with this value at this dotted path.
+    /// Stdout is JSON with this value at this dotted path.
     Json(String, String),
-    /// The kernel's refusal.
+    /// The system call fails with this errno.
     Errno(String),
     /// The registered keys, sorted, one for each registration.
     Keys(Vec<String>),

@@ -1,11 +1,11 @@
-//! From a case's text to its steps.
+//! Parses the text of a case into steps.
 
 use super::words::{byte, field, key, span, split};
 use super::{Act, Case, Expect, OUTSIDE, Step};
 use anyhow::{Context as _, Result, bail, ensure};
 use std::time::Duration;
 
-/// A case may take this long unless it says otherwise.
+/// The default timeout for a case.
 const BOUND: Duration = Duration::from_secs(60);
 
 /// Reads a case.
@@ -45,7 +45,7 @@ fn title(text: &str) -> Result<String> {
     Ok(comment[..end].trim_end_matches('.').to_owned())
 }
 
-/// `repeated`: how often, and from which step on.
+/// Parses one line into `case`. `repeated` holds the count and first step of an open `repeat`.
 fn add(
     case: &mut Case,
     repeated: &mut Option<(usize, usize)>,
@@ -232,7 +232,7 @@ fn expect(text: &str) -> Result<Expect> {
     })
 }
 
-/// `a=0xa1` or `a=0xa1,holder`.
+/// Parses `a=0xa1` or `a=0xa1,holder`.
 fn registration(word: &str) -> Result<(String, String, bool)> {
     let (nexus, rest) = word.split_once('=').context("NEXUS=KEY[,holder]")?;
     let (registered, holds) = match rest.strip_suffix(",holder") {

@@ -1,9 +1,9 @@
-//! Words, spans and numbers of the language.
+//! Parsers for the script language's words, durations and numbers.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use std::time::Duration;
 
-/// Splits at blanks; `'...'` keeps blanks together, and may stand inside a word.
+/// Splits at whitespace, except inside `'...'`. Quotes may start in the middle of a word.
 pub(crate) fn split(text: &str) -> Result<Vec<String>> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
@@ -23,7 +23,7 @@ pub(crate) fn split(text: &str) -> Result<Vec<String>> {
     Ok(words)
 }
 
-/// `500ms` or `20s`.
+/// Parses a duration such as `500ms` or `20s`.
 pub(crate) fn span(word: &str) -> Result<Duration> {
     if let Some(number) = word.strip_suffix("ms") {
         return Ok(Duration::from_millis(number.parse()?));
@@ -34,7 +34,7 @@ pub(crate) fn span(word: &str) -> Result<Duration> {
     }
 }
 
-/// A byte as `0x5a`.
+/// Parses a byte such as `0x5a`.
 pub(crate) fn byte(word: &str) -> Result<u8> {
     let digits = word
         .strip_prefix("0x")
@@ -42,7 +42,7 @@ pub(crate) fn byte(word: &str) -> Result<u8> {
     Ok(u8::from_str_radix(digits, 16)?)
 }
 
-/// A key as `0x` and hex digits without leading zeros, as sg_persist prints them.
+/// Normalises a key to sg_persist's format: `0x` and hex digits without leading zeros.
 pub(crate) fn key(word: &str) -> Result<String> {
     let digits = word
         .strip_prefix("0x")
@@ -51,7 +51,7 @@ pub(crate) fn key(word: &str) -> Result<String> {
     Ok(format!("{key:#x}"))
 }
 
-/// `path=value`.
+/// Parses `path=value`.
 pub(crate) fn field(word: &str) -> Result<(String, String)> {
     let (path, value) = word
         .split_once('=')

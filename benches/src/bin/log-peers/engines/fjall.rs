@@ -1,4 +1,4 @@
-//! fjall: a log-structured store; its journal is what is measured.
+//! fjall: a log-structured store. The benchmark measures its journal.
 
 use std::{
     path::Path,

@@ -10,7 +10,7 @@ mod sqlite;
 
 use crate::engine::Engine;
 
-/// Everyone who keeps a log, ours first.
+/// Returns all log engines, ours first.
 pub(crate) fn all() -> Vec<Box<dyn Engine>> {
     vec![
         Box::new(ours::Ours),
@@ -22,5 +22,5 @@ pub(crate) fn all() -> Vec<Box<dyn Engine>> {
     ]
 }
 
-/// Our name in the tables.
+/// The name of our engine in the result tables.
 pub(crate) const OURS: &str = "ours";

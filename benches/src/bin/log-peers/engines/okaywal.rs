@@ -20,14 +20,14 @@ pub(super) struct OkayWal;
 
 struct Open(WriteAheadLog);
 
-/// Reads everything at open, and lets a checkpoint drop what it covers.
+/// Reads all records on open, and lets a checkpoint discard the entries that it covers.
 #[derive(Debug, Default)]
 struct Replay(Arc<Mutex<Tally>>);
 
 impl LogManager for Replay {
     fn recover(&mut self, entry: &mut Entry<'_>) -> io::Result<()> {
         let mut tally = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // A record is the chunk of an entry; the checksum is checked, as the others check theirs.
+        // Each chunk of an entry is one record. Verify its checksum, as the other engines do.
         while let ReadChunkResult::Chunk(mut chunk) = entry.read_chunk()? {
             let record = chunk.read_all()?;
             if !chunk.check_crc()? {
@@ -50,7 +50,8 @@ impl LogManager for Replay {
 
 fn open(dir: &Path) -> Result<(WriteAheadLog, Arc<Mutex<Tally>>)> {
     let tally = Arc::default();
-    // One segment that is large enough for every row, so that no checkpoint runs while others are measured.
+    // Use one segment that is large enough for every row, so that no checkpoint runs while other
+    // engines are measured.
     let log = Configuration::default_for(dir)
         .preallocate_bytes(64 << 20)
         .checkpoint_after_bytes(1 << 30)

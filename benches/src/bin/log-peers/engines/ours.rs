@@ -1,4 +1,4 @@
-//! Ours: `qlog` on a file.
+//! Our engine: `qlog` on a file.
 
 use std::path::Path;
 
@@ -18,7 +18,7 @@ pub(super) struct Ours;
 
 struct Open(Qlog<FileStorage>);
 
-/// The ring of the rows that append much: all but two segments are for data.
+/// Ring size for the append-heavy rows. All but two segments hold data.
 const SEGMENTS: u32 = 16;
 const SEGMENT_BYTES: u64 = 4 << 20;
 
@@ -42,7 +42,7 @@ fn create(dir: &Path, format: Format) -> Result<Open> {
     Ok(open(dir)?.0)
 }
 
-/// What was in it, and the right to write: everybody's open gives both.
+/// Replays the log and claims it for writing, because every other engine's open does both.
 fn open(dir: &Path) -> Result<(Open, Tally)> {
     let storage = FileStorage::open_for_writing(&dir.join(FILE))?;
     let mut tally = Tally::default();
@@ -51,7 +51,7 @@ fn open(dir: &Path) -> Result<(Open, Tally)> {
     Ok((Open(log), tally))
 }
 
-/// A large ring and little else.
+/// Returns a format that gives most of the region to a large ring.
 fn large_format() -> Result<Format> {
     let small = Format::for_region(quorum_log::REGION_BYTES, 4096)?;
     let mut format = Format {
@@ -87,7 +87,8 @@ impl Engine for Ours {
 
     fn create_quorum_log(&self, dir: &Path, image: &[u8], records: &[Vec<u8>]) -> Result<()> {
         let log = create(dir, Format::for_region(quorum_log::REGION_BYTES, 4096)?)?;
-        // As after some use: a checkpoint, and the one before it. The records that they cover are not seen again.
+        // Write two checkpoints, as in a log that has been in use. The records that they cover are
+        // not replayed.
         for _ in 0..2 {
             let covered = log.0.append_durable(b"covered")?;
             log.0.checkpoint(covered, image)?;
@@ -99,7 +100,7 @@ impl Engine for Ours {
 }
 
 impl Open {
-    /// Does it; when the log is full, a checkpoint first, as any user of it would.
+    /// Runs `act`. If the log is full, writes a checkpoint and retries, as any application would.
     fn with_room<T>(&self, act: impl Fn(&Qlog<FileStorage>) -> Result<T, WriteError>) -> Result<T> {
         match act(&self.0) {
             Err(WriteError::Full { .. }) => {

@@ -15,8 +15,9 @@ use crate::{
 
 pub(super) struct RaftEngine;
 
-/// All records are key-values of one raft group, the key counting up: its entries would have to come in order, which
-/// threads that append at the same time cannot promise, and a replay would read them twice.
+/// The raft group that stores all records, as key-value pairs with increasing keys. Raft entries
+/// are unsuitable: they must arrive in order, which concurrent appenders cannot guarantee, and a
+/// replay would read them twice.
 const GROUP: u64 = 1;
 
 struct Open {
@@ -27,7 +28,7 @@ struct Open {
 fn config(dir: &Path) -> Config {
     Config {
         dir: dir.to_string_lossy().into_owned(),
-        // What does not compress is not worth the try.
+        // Disable compression, because the payloads are incompressible.
         batch_compression_threshold: ReadableSize(0),
         ..Config::default()
     }

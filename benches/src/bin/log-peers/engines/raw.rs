@@ -1,4 +1,5 @@
-//! The floor: aligned O_DIRECT writes into a zero-written file, each followed by a flush. Keeps no log.
+//! The baseline without a log: aligned O_DIRECT writes to a zero-filled file, each followed by a
+//! flush.
 
 use std::{
     fs::{File, OpenOptions},
@@ -12,11 +13,11 @@ use anyhow::{Context, Result, ensure};
 /// The unit of a raw write.
 pub(crate) const BLOCK_BYTES: usize = 4096;
 
-/// How it is done, for the report.
+/// Description of the method, for the report.
 pub(crate) const OPTIONS: &str = "pwrite of whole 4 KiB blocks with O_DIRECT into a zero-written file, then fdatasync; \
      recovery: one thread reads the same bytes with O_DIRECT, 1 MiB at a time, into ordinary memory or (raw, huge) into huge pages";
 
-/// A zero-written file, written from its start to its end and then again.
+/// A zero-filled file that is written sequentially, wrapping around at the end.
 pub(crate) struct RawFile {
     file: File,
     len: u64,
@@ -25,7 +26,7 @@ pub(crate) struct RawFile {
 }
 
 impl RawFile {
-    /// `len` is a multiple of every size that will be written.
+    /// Creates the file. `len` must be a multiple of every write size.
     pub(crate) fn create(path: &Path, len: u64) -> Result<Self> {
         let mut zeroed = File::create_new(path).with_context(|| path.display().to_string())?;
         let zeros = vec![0; 1 << 20];
@@ -65,12 +66,12 @@ impl RawFile {
     }
 }
 
-/// What is read into.
+/// The kind of memory to read into.
 #[derive(Clone, Copy)]
 pub(crate) enum Memory {
-    /// As the allocator gives it.
+    /// Memory from the default allocator.
     Ordinary,
-    /// In huge pages, as the log reads.
+    /// Huge pages, which the log uses for its reads.
     Huge,
 }
 
@@ -97,7 +98,7 @@ fn read_into(path: &Path, buffer: &mut [u8]) -> Result<u64> {
     }
 }
 
-/// Memory aligned to a block, found inside a larger piece.
+/// A block-aligned buffer inside a larger allocation.
 struct AlignedBuffer {
     bytes: Vec<u8>,
     start: usize,

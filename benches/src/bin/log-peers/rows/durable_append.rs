@@ -1,4 +1,4 @@
-//! One thread appends one record and waits until it is durable, beside a raw 4 KiB write and flush.
+//! Compares a single thread's durable append of one record with a raw 4 KiB write and flush.
 
 use std::time::Instant;
 
@@ -14,16 +14,16 @@ use crate::{
     system_calls,
 };
 
-/// Appends in one turn; the sample is their median.
+/// Number of appends per turn. The sample is their median latency.
 const APPENDS_PER_TURN: usize = 200;
 
-/// Held to at both sizes.
+/// Goals for both record sizes.
 const GOALS: &[Goal] = &[
     Goal::TimeAtMost(1.10, Other::Raw),
     Goal::TimeAtMost(1.05, Other::BestPeer),
 ];
 
-/// And to these at 4 KiB.
+/// Additional goals for 4 KiB records.
 const GOALS_4096: &[Goal] = &[
     Goal::SpeedAtLeast(1.5, Other::Peer("raft-engine")),
     Goal::SpeedAtLeast(1.7, Other::Peer("sqlite")),
@@ -68,7 +68,7 @@ pub(super) fn measure(bench: &mut Bench<'_>, len: usize) -> Result<Vec<Row>> {
     Ok(vec![row])
 }
 
-/// The median, in microseconds.
+/// Appends each record and returns the median latency in microseconds.
 fn time_each(records: &[Vec<u8>], mut append: impl FnMut(&[u8]) -> Result<()>) -> Result<f64> {
     let mut times = Vec::with_capacity(records.len());
     for record in records {

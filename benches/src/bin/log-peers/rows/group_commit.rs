@@ -1,7 +1,8 @@
-//! Eight threads append, and each waits for its own record.
+//! Group commit: eight threads append, and each waits for its own record.
 //!
-//! Between two writes all of them have to be woken, come back and go to sleep. What that costs on this machine a contender without
-//! a log shows: its threads do nothing else. A log is faster only when some of its threads are awake before the write ends.
+//! Between two writes, every thread has to wake up, append and sleep again. A contender without a
+//! log, whose threads do nothing else, measures that cost on this machine. A log can be faster only
+//! if some of its threads are awake before the write completes.
 
 use std::{
     sync::{
@@ -71,7 +72,7 @@ pub(super) fn measure(bench: &mut Bench<'_>) -> Result<Vec<Row>> {
     )])
 }
 
-/// Records per second over the turn.
+/// Runs one turn and returns the records per second.
 fn turn(log: &dyn Log, records: &[Vec<u8>]) -> Result<f64> {
     let stop = AtomicBool::new(false);
     let start = Barrier::new(records.len() + 1);
@@ -103,7 +104,7 @@ fn turn(log: &dyn Log, records: &[Vec<u8>]) -> Result<f64> {
     })
 }
 
-/// The ceiling: as many records in every raw write as there are threads.
+/// Measures the upper bound, where every raw write carries one record per thread.
 fn raw_turn(raw: &mut RawFile, block: &[u8]) -> Result<f64> {
     let began = Instant::now();
     let mut appended = 0.0;
@@ -121,7 +122,7 @@ struct Met<'a> {
     is_over: bool,
 }
 
-/// Threads that meet: the last one to come writes for all, and wakes them.
+/// Measures a bare rendezvous: the last thread to arrive writes for all and wakes the others.
 fn meeting_turn(file: &mut RawFile, block: &[u8]) -> Result<f64> {
     let met = Mutex::new(Met {
         file,

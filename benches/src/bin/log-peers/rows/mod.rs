@@ -23,16 +23,17 @@ use crate::{
 /// The raw write's name in the tables.
 pub(crate) const RAW: &str = "raw";
 
-/// The raw write by as many threads as a group commit has, which do nothing but meet and wake each other.
+/// Name of the raw write with as many threads as a group commit. The threads only wait for and wake
+/// each other.
 const MEETING: &str = "raw, meeting";
 
-/// The raw read into huge pages.
+/// Name of the raw read into huge pages.
 const HUGE: &str = "raw, huge";
 
-/// Those that keep no log.
+/// The contenders that keep no log.
 pub(crate) const FLOORS: [&str; 3] = [RAW, MEETING, HUGE];
 
-/// What every row works with.
+/// The context shared by all rows.
 pub(crate) struct Bench<'a> {
     pub(crate) engines: &'a [Box<dyn Engine>],
     pub(crate) dir: &'a Path,
@@ -40,7 +41,7 @@ pub(crate) struct Bench<'a> {
     pub(crate) rounds: Rounds,
 }
 
-/// Gives one row, or several where one measurement shows several things.
+/// A function that produces one row, or several if its measurement yields several metrics.
 type Measure = fn(&mut Bench<'_>) -> Result<Vec<Row>>;
 
 pub(crate) struct RowKind {
@@ -80,7 +81,7 @@ pub(crate) fn names() -> PossibleValuesParser {
 }
 
 impl Bench<'_> {
-    /// A directory for a row; the last row's is gone.
+    /// Creates a directory for a row, after removing the previous row's directory.
     fn row_dir(&self, name: &str) -> Result<PathBuf> {
         for entry in fs::read_dir(self.dir)? {
             fs::remove_dir_all(entry?.path())?;
@@ -90,7 +91,7 @@ impl Bench<'_> {
         Ok(dir)
     }
 
-    /// A new log of every engine.
+    /// Creates a log with each engine.
     fn create_logs(&self, dir: &Path) -> Result<Vec<Subject>> {
         let mut logs = Vec::new();
         for engine in self.engines {

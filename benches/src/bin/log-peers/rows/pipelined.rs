@@ -1,4 +1,5 @@
-//! One thread has 64 records on their way and waits for the last, beside a raw write of the same bytes.
+//! Pipelining: one thread has 64 records in flight and waits for the last. The baseline is a raw
+//! write of the same bytes.
 
 use std::time::Instant;
 

@@ -1,8 +1,9 @@
-//! A normal quorum log: how long its open takes, and how much memory it keeps.
+//! Measures the open time and memory use of a typical quorum log.
 //!
-//! The region has 16 MiB, and half of it is a ring of 8 segments. One segment holds what came after the checkpoint before the
-//! newest, the next one what came after the newest: the records that are replayed fill three quarters of it.
-//! Written, evicted and opened as in [`recovery`](super::recovery).
+//! The region is 16 MiB, half of which is a ring of 8 segments. One segment holds the records after
+//! the second-newest checkpoint. The next holds the records after the newest, which are replayed
+//! and fill three quarters of it. The log is written, evicted and opened as in
+//! [`recovery`](super::recovery).
 
 use std::cell::RefCell;
 
@@ -17,7 +18,7 @@ use crate::{
     rows::{Bench, recovery},
 };
 
-/// The region of ours. The peers have no such bound.
+/// Region size of our log. The peers have no such limit.
 pub(crate) const REGION_BYTES: u64 = 16 << 20;
 const SEGMENT_BYTES: usize = 1 << 20;
 const IMAGE_BYTES: usize = 1 << 20;
@@ -27,12 +28,12 @@ const RECORDS: usize = 3 * SEGMENT_BYTES / 4 / RECORD_BYTES;
 const OPEN_GOALS: &[Goal] = &[Goal::AtMost(4.0)];
 const MEMORY_GOALS: &[Goal] = &[Goal::AtMost(4096.0)];
 
-/// The checkpoint.
+/// Generates the checkpoint image.
 pub(crate) fn image(seed: u64) -> Vec<u8> {
     payload::records(seed ^ 1, 1, IMAGE_BYTES).concat()
 }
 
-/// The records after it.
+/// Generates the records that follow the checkpoint.
 pub(crate) fn records(seed: u64) -> Vec<Vec<u8>> {
     payload::records(seed, RECORDS, RECORD_BYTES)
 }
@@ -42,7 +43,7 @@ pub(super) fn measure(bench: &mut Bench<'_>) -> Result<Vec<Row>> {
     let seed = bench.seed;
     let all: Vec<_> = std::iter::once(image(seed)).chain(records(seed)).collect();
     let expected = payload::tally(&all);
-    // The rounds keep the times; the memory of the same opens is kept here.
+    // `Rounds` records only the times, so collect the memory use of the same opens here.
     let memory: Vec<_> = bench
         .engines
         .iter()
@@ -68,7 +69,7 @@ pub(super) fn measure(bench: &mut Bench<'_>) -> Result<Vec<Row>> {
         .zip(&memory)
         .map(|(engine, memory)| Samples {
             engine: engine.name().into(),
-            // The first turn does not count, as in the rounds.
+            // Skip the warm-up turn, as `Rounds` does.
             samples: memory.borrow()[1..].to_vec(),
         });
     let shape = format!(

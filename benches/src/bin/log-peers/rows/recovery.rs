@@ -1,8 +1,8 @@
-//! Open and replay of 100,000 records, cold.
+//! Measures opening and replaying 100,000 records with a cold cache.
 //!
-//! Everybody's log is written anew for each round, by the same number of commits, by a process that ends without
-//! closing it; its files are dropped from the page cache; another process opens it and reads every record. What was
-//! read is compared with what was written.
+//! In each round, a process writes every engine's log from scratch with the same number of commits,
+//! and exits without closing it. The files are evicted from the page cache. Another process then
+//! opens the log and reads every record, and the result is compared with what was written.
 
 use std::{fs, path::Path, time::Instant};
 
@@ -27,7 +27,7 @@ const GOALS: &[Goal] = &[
     Goal::SpeedAtLeast(1.0, Other::BestPeer),
 ];
 
-/// The records of the log.
+/// Generates the records of the log.
 pub(crate) fn records(seed: u64) -> Vec<Vec<u8>> {
     payload::records(seed, RECORDS, RECORD_BYTES)
 }
@@ -71,7 +71,8 @@ pub(super) fn measure(bench: &mut Bench<'_>) -> Result<Vec<Row>> {
     )])
 }
 
-/// Writes a log, evicts it, opens it, and removes it. Nobody gains by reading less than was written.
+/// Writes, evicts, opens and removes a log. Checks the tally, so that no engine can gain by
+/// skipping records.
 pub(super) fn turn(
     engine: &str,
     dir: &Path,
@@ -92,7 +93,7 @@ pub(super) fn turn(
     Ok(opened)
 }
 
-/// The floor: the records' bytes from the disk, in milliseconds.
+/// Measures the baseline: the time to read the records' bytes from the disk, in milliseconds.
 fn raw_turn(file: &Path, bytes: &[u8], memory: Memory) -> Result<f64> {
     fs::write(file, bytes)?;
     cold::evict_file(file)?;

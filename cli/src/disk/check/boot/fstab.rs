@@ -1,4 +1,5 @@
-//! File systems that this host mounts when it boots: fstab(5), and enabled mount units (systemd.mount(5)).
+//! File systems that this host mounts when it boots: fstab(5), and enabled mount units
+//! (systemd.mount(5)).
 
 use super::text_of;
 use std::collections::BTreeSet;
@@ -12,21 +13,21 @@ const TAGS: [(&str, &str); 4] = [
     ("PARTLABEL=", "by-partlabel"),
 ];
 
-/// Folders of a unit's requirements that systemd reads.
+/// Suffixes of the directories in which systemd finds a unit's dependencies.
 const REQUIREMENTS: [&str; 2] = ["wants", "requires"];
 
-/// Something that is mounted at boot.
+/// A file system that is mounted at boot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Mount {
-    /// What, as it is written there.
+    /// The mount source, as written in the configuration.
     pub(super) source: String,
-    /// On which directory.
+    /// The mount point.
     pub(super) place: String,
-    /// Only when somebody looks at the directory.
+    /// Whether this is an automount, which is mounted only on access.
     pub(super) on_access: bool,
 }
 
-/// The entries that are mounted at boot.
+/// Parses fstab and returns the entries that are mounted at boot.
 pub(super) fn parse(text: &str) -> Vec<Mount> {
     let is_entry = |line: &&str| !line.trim_start().starts_with('#');
     text.lines()
@@ -36,7 +37,7 @@ pub(super) fn parse(text: &str) -> Vec<Mount> {
             let (source, place) = (fields.next()?, fields.next()?);
             let options = fields.nth(1).unwrap_or_default();
             let has = |wanted: &str| options.split(',').any(|option| option == wanted);
-            // With an automount noauto only keeps the mount itself out of the boot.
+            // With an automount, noauto only prevents the immediate mount at boot.
             let on_access = has("x-systemd.automount") || has("comment=systemd.automount");
             (on_access || !has("noauto")).then_some(Mount {
                 source,
@@ -47,7 +48,7 @@ pub(super) fn parse(text: &str) -> Vec<Mount> {
         .collect()
 }
 
-/// Octal escapes stand for characters that would end a field.
+/// Decodes the octal escapes that stand for field separators.
 fn unescaped(field: &str) -> String {
     let mut bytes = Vec::with_capacity(field.len());
     let mut rest = field.as_bytes();
@@ -67,7 +68,7 @@ fn unescaped(field: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// The node that a source names.
+/// Returns the device node for a mount source.
 pub(super) fn node(source: &str, dev: &Path) -> PathBuf {
     for (tag, directory) in TAGS {
         if let Some(name) = source.strip_prefix(tag) {
@@ -81,7 +82,7 @@ pub(super) fn node(source: &str, dev: &Path) -> PathBuf {
     }
 }
 
-/// A name as udev writes it into a link: other characters than these as `\x20`.
+/// Escapes a name as udev does in link names, for example a space as `\x20`.
 fn linked(name: &str) -> String {
     let mut link = String::with_capacity(name.len());
     for character in name.chars() {
@@ -97,7 +98,7 @@ fn linked(name: &str) -> String {
     link
 }
 
-/// The mount units that a target of this host wants.
+/// Returns the mount units that a systemd target on this host depends on.
 pub(super) fn enabled_units(etc: &Path) -> Vec<Mount> {
     let system = etc.join("systemd/system");
     let wants = |folder: &PathBuf| {
@@ -115,7 +116,7 @@ pub(super) fn enabled_units(etc: &Path) -> Vec<Mount> {
                 _ => return None,
             };
             let name = unit.with_extension("mount").file_name()?.to_owned();
-            // Beside the unit that the link leads to, unless the host has its own.
+            // The mount unit is next to the link's target, unless the host overrides it.
             let there = std::fs::canonicalize(unit).ok()?.with_file_name(&name);
             let own = system.join(&name);
             let mut text = text_of(if own.exists() { &own } else { &there })?;
@@ -125,7 +126,7 @@ pub(super) fn enabled_units(etc: &Path) -> Vec<Mount> {
                 text.push('\n');
                 text.push_str(&text_of(&part).unwrap_or_default());
             }
-            // The last one counts.
+            // The last assignment wins.
             let last = |key: &str| {
                 let mut lines = text
                     .lines()
@@ -141,7 +142,7 @@ pub(super) fn enabled_units(etc: &Path) -> Vec<Mount> {
         .collect()
 }
 
-/// What is in a folder, by name; nothing where it cannot be read.
+/// Returns a directory's entries sorted by name, or an empty list if it cannot be read.
 pub(super) fn entries(folder: &Path) -> Vec<PathBuf> {
     let mut found: Vec<PathBuf> = std::fs::read_dir(folder)
         .into_iter()

@@ -1,4 +1,4 @@
-//! What this host would do to the disk when it boots, before any arbiter runs.
+//! Detects what this host would do to the disk at boot, before any arbiter runs.
 
 mod fstab;
 mod multipath;
@@ -7,14 +7,14 @@ use scsi::disk::{Disk, Identity, Usage, UsageKind};
 use scsi::linux::{Roots, block_nodes};
 use std::path::{Path, PathBuf};
 
-/// Where a host is configured, and where its devices have names.
+/// A host's configuration and device directories.
 pub(super) struct Host {
     etc: PathBuf,
     dev: PathBuf,
 }
 
 impl Host {
-    /// This host.
+    /// Returns this host's directories.
     pub(super) fn real() -> Self {
         Self {
             etc: PathBuf::from("/etc"),
@@ -22,7 +22,8 @@ impl Host {
         }
     }
 
-    /// The dangers to a disk whose block nodes (disk and partitions) are `nodes`, and whose first bytes are `head`.
+    /// Returns the boot-time risks to a disk, given its block device nodes (disk and partitions)
+    /// and its first bytes.
     pub(super) fn dangers(&self, disk: &Disk, nodes: &[PathBuf], head: &[u8]) -> Vec<String> {
         self.of(&disk.identity, &disk.usages, nodes, head)
     }
@@ -54,7 +55,7 @@ impl Host {
         dangers
     }
 
-    /// What is mounted from this disk.
+    /// Describes the configured mounts of this disk.
     fn mounts(&self, nodes: &[PathBuf]) -> Vec<String> {
         let text = text_of(&self.etc.join("fstab")).unwrap_or_default();
         let by_fstab = fstab::parse(&text).into_iter().map(|mount| {
@@ -84,7 +85,7 @@ impl Host {
             .collect()
     }
 
-    /// multipathd registers a configured key on every path that comes up.
+    /// Describes a key configured in multipathd, which registers it on every path that comes up.
     fn multipath_key(&self, identity: &Identity) -> Option<String> {
         let configured = multipath::key_for(&multipath::names(identity), &self.etc)?;
         Some(format!(
@@ -96,7 +97,7 @@ impl Host {
     }
 }
 
-/// The text of a file of this host. A letter in another encoding than UTF-8 spoils the name that it is in, and no more.
+/// Reads a text file lossily, so that invalid UTF-8 affects only the name that contains it.
 fn text_of(file: &Path) -> Option<String> {
     let bytes = std::fs::read(file).ok()?;
     Some(String::from_utf8_lossy(&bytes).into_owned())
@@ -114,7 +115,8 @@ fn held_by_lvm(usage: &Usage) -> Option<String> {
     }
 }
 
-/// Every block node of the disk on this host, by whichever path it was named: disks, maps and partitions.
+/// Returns all of the disk's block device nodes on this host (disks, maps and partitions),
+/// whichever path it was opened by.
 pub(super) fn nodes(disk: &Disk) -> Vec<PathBuf> {
     let roots = Roots::default();
     let names = std::iter::once(&disk.name)

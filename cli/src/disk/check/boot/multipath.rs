@@ -1,21 +1,22 @@
-//! Keys that multipathd registers by itself, on every path that comes up (multipath.conf(5), `reservation_key`).
+//! Keys that multipathd registers automatically on every path that comes up (multipath.conf(5),
+//! `reservation_key`).
 
 use super::fstab::entries;
 use super::text_of;
 use scsi::disk::Identity;
 use std::path::{Path, PathBuf};
 
-/// The value that means: look into the file of keys.
+/// The `reservation_key` value that refers to the `prkeys` file.
 const IN_THE_FILE: &str = "file";
 
-/// What multipath would register on a disk, and where that is written.
+/// A key that multipath would register, and the file that configures it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Configured {
     pub(super) key: String,
     pub(super) file: PathBuf,
 }
 
-/// The key for the disk of these names.
+/// Returns the configured key for the disk with these names.
 pub(super) fn key_for(names: &[String], etc: &Path) -> Option<Configured> {
     let folder = entries(&etc.join("multipath/conf.d"));
     let is_read = |file: &PathBuf| file.extension().is_some_and(|kind| kind == "conf");
@@ -29,7 +30,7 @@ pub(super) fn key_for(names: &[String], etc: &Path) -> Option<Configured> {
             key,
             file: file.clone(),
         };
-        // What is read later counts.
+        // Later files override earlier ones.
         general = found.general.map(configured).or(general);
         own = found.own.map(configured).or(own);
     }
@@ -42,7 +43,8 @@ pub(super) fn key_for(names: &[String], etc: &Path) -> Option<Configured> {
     Some(Configured { key, file })
 }
 
-/// The names that multipath can have for a disk: those of udev's `scsi_id`, with the type of the name before it.
+/// Returns the names that multipath may use for a disk. They come from udev's `scsi_id`, which
+/// prefixes the identifier's type.
 pub(super) fn names(identity: &Identity) -> Vec<String> {
     let all = identity.names.iter().chain(&identity.wwid);
     let mut names: Vec<String> = all
@@ -64,7 +66,7 @@ pub(super) fn names(identity: &Identity) -> Vec<String> {
     names
 }
 
-/// The keys of one file: for all disks, and for this one.
+/// The keys in one configuration file: the default, and the one for this disk.
 #[derive(Default, PartialEq, Eq, Debug)]
 struct KeysInFile {
     general: Option<String>,
@@ -101,7 +103,8 @@ fn parse(text: &str, names: &[String]) -> KeysInFile {
     found
 }
 
-/// The words of a line: braces are words of their own, quotes keep blanks, and `#` and `!` end it outside quotes.
+/// Splits a line into words. Braces are separate words, quotes preserve spaces, and an unquoted `#`
+/// or `!` starts a comment.
 fn words(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut word = String::new();
@@ -131,7 +134,7 @@ fn words(line: &str) -> Vec<String> {
     words
 }
 
-/// The key of a disk in the file of keys: lines of a key and a wwid.
+/// Looks up a disk's key in the `prkeys` file, where each line has a key and a WWID.
 fn in_file(text: &str, names: &[String]) -> Option<String> {
     text.lines().find_map(|line| {
         let words = words(line);

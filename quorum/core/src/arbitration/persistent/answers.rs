@@ -1,4 +1,5 @@
-//! An answer of the disk: its attentions are noted, its path is judged, and the phase that waits for it continues.
+//! Handles a response from the disk: records its attentions, updates the path's state, and resumes
+//! the waiting phase.
 
 use super::leave::After;
 use super::{CommandId, Event, Instant, PathId, Persistent, Phase, Refused, trouble};
@@ -7,7 +8,7 @@ use scsi::reservation::{
     Unsent, Verb,
 };
 
-/// The sense key of a target port, or a disk, that does not serve now.
+/// The sense key of a target port or disk that is currently unavailable.
 const NOT_READY: u8 = 2;
 
 impl Persistent {
@@ -15,7 +16,7 @@ impl Persistent {
         let Some(sent) = self.dispatch.take_back(id) else {
             return;
         };
-        // The driver's word for when it left is taken within what can be true.
+        // Clamp the send time that the driver reports to the possible range.
         let sent_at = sent_at.max(sent.sent_at).min(self.dispatch.now);
         for attention in exchange.attentions {
             self.note_attention(sent.path, attention);
@@ -52,7 +53,7 @@ impl Persistent {
                 self.capabilities = capabilities;
                 self.on_capabilities();
             }
-            // A disk without REPORT CAPABILITIES tells nothing; what it has is found by trying.
+            // Without REPORT CAPABILITIES, the disk's features are discovered by trying them.
             Answer::Unsupported if *verb == Verb::ReadCapabilities => {
                 self.capabilities = Capabilities::default();
                 self.on_capabilities();
@@ -92,12 +93,12 @@ impl Persistent {
         }
     }
 
-    /// Everything but a state and capabilities: the answers to changes, and reads that failed.
+    /// Handles responses to commands that change the disk, and failed reads.
     fn on_other_answer(&mut self, path: PathId, verb: &Verb, sent_at: Instant, answer: &Answer) {
         match answer {
             Answer::NotSent(Unsent::NoPath(_) | Unsent::NotPermitted(_)) => self.paths.fail(path),
             Answer::NotSent(_) | Answer::OutcomeUnknown(_) => self.paths.shun(path),
-            // A port in standby, or one that is not there yet: another may do better.
+            // The port is in standby or not yet available, so prefer another path.
             Answer::Refused(Refusal::Sense(sense)) if sense.key == NOT_READY => {
                 self.paths.shun(path);
             }

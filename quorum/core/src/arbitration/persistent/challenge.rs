@@ -1,31 +1,37 @@
-//! The challenge: note the holder, wait, look, take.
+//! The challenge: note the holder, wait, check, take.
 //!
 //! ```text
-//!  GOOD of REGISTER                                              + w
-//!   |-- PTPL_A? -- note the holder -- parked mark? ------- wait ---|-- look -- take
-//!                     |                    |                           |        |
-//!                     | own nexus holds    | names the holder          |        +-- no definite end: look again
-//!                     v                    v                           +-- own key gone, or another
-//!                    win                  take                             holder than noted: lost
+//!  GOOD of REGISTER                                     + w
+//!   |-- PTPL_A? -- note holder -- parked mark? -- wait --|-- check -- take
+//!                   |              |                          |        |
+//!                   | own nexus    | names the                |        +-- outcome unknown:
+//!                   | holds        | holder                   |            check again
+//!                   v              v                          +-- own key gone, or holder
+//!                  win            take                            changed: lost
 //! ```
 //!
 //! Invariants:
-//! * A take is never instant: a disk without a holder is waited for like any other, for a power loss, a
-//!   CLEAR and another's reset look like "free".
-//! * Any difference between the noted holder and the holder at the look means lost, also when the holder
-//!   went away: a live owner whose reservation was released under it reserves again within one round.
-//! * PREEMPT names the noted holder's key and one's own, so that it does nothing once either is gone.
-//! * Who only stands in line waits after the note, for as long as it has to: a longer wait proves no less.
-//! * A machine that asks first stops before the take. It looks again and again until it is permitted to go on, and once more
-//!   after that. A permit ends with its challenge.
+//! * A take is never instant. The wait also applies to a disk without a holder, because a disk
+//!   appears free after a power loss, a CLEAR or another node's reset.
+//! * The challenge is lost if the holder at the check differs from the noted one. That includes a
+//!   holder that disappeared: a live owner whose reservation was released reserves again within one
+//!   round.
+//! * PREEMPT names both the noted holder's key and this node's, so it has no effect once either is
+//!   gone.
+//! * After `stand_in_line`, a machine notes the holder and waits as long as necessary. A longer
+//!   wait is just as safe.
+//! * After `ask_first`, a machine pauses before the take. It checks repeatedly until it gets a
+//!   permit, and once more afterwards. A permit is valid for one challenge.
 //!
-//! Three rules let the better side of a partition win before its leases end. None shortens a wait.
+//! Three rules let the better side of a partition win before its leases expire. None shortens a
+//! wait.
 //! * A challenger with a majority peeks at the keys while it waits. If the owner has removed its
-//!   key it registers again at once, so the owner meets the majority's mark in each of its next rounds.
+//!   key, it registers again immediately, so the owner sees the majority mark in each of its next
+//!   rounds.
 //! * A challenger without a majority delays its take while another key has that mark, at most until
 //!   that key's own wait is over.
-//! * A challenger whose side may run nothing delays as long before it takes a parked disk. The owner
-//!   has removed all keys by then, so the key that it parked for may not be there.
+//! * A challenger whose side cannot run any group applies the same delay before it takes a parked
+//!   disk. The owner has removed all keys by then, so the intended successor's key may be absent.
 
 use super::super::guards::Guard;
 use super::super::{CommandId, Input, KeyMarks, KeyParts, ParkedMark};
@@ -37,17 +43,20 @@ use super::{
 };
 use std::time::Duration;
 
-/// How often a challenge takes: a few attentions that were pending, answers that were lost, or moments
-/// without a free path. More is somebody else's doing.
+/// Maximum number of take attempts per challenge. This allows for a few pending attentions, lost
+/// responses or busy paths. More failures indicate another initiator.
 const TAKES_MAX: u32 = 4;
 
-/// How often in a defend interval who waits looks for the parked mark: it costs a read, and shortens a hand-over.
+/// Number of parked mark reads per defend interval while waiting. Frequent reads speed up a
+/// hand-over.
 const MARK_LOOKS: u32 = 10;
 
-/// How often in a defend interval a challenger peeks at the keys, or checks whether it must still defer.
+/// Number of times per defend interval that a challenger peeks at the keys or checks whether it
+/// must still defer.
 const PEEKS: u32 = 4;
 
-/// An owner needs up to three rounds to be sure that it has lost its members.
+/// Maximum number of immediate re-registrations. An owner needs up to three rounds to be sure that
+/// it has lost its members.
 const QUICK_RETRIES: u32 = 4;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -56,18 +65,18 @@ pub(super) struct Challenge {
     registered_at: Instant,
     /// When the wait is over.
     look_at: Instant,
-    /// A key of another life that the REGISTER replaced.
+    /// A previous incarnation's key that the REGISTER replaced.
     replaced: Option<Key>,
     noted: Option<Reservation>,
-    /// When the log is looked into again: the owner may park while this node waits.
+    /// When to read the parked mark again, since the owner may park during the wait.
     mark_at: Option<Instant>,
-    /// The noted holder has parked; when its mark was read.
+    /// When the noted holder's parked mark was read, if it has parked.
     parked_at: Option<Instant>,
-    /// It could take the disk, and waits for a permit: when it looks again.
+    /// When to check again while a take is possible but awaits a permit or is deferred.
     ready_until: Option<Instant>,
     permitted: bool,
     peeked_at: Instant,
-    /// Since when it has left the disk to better challengers.
+    /// When this node started to defer to better challengers.
     defers_since: Option<Instant>,
     stage: Stage,
     takes: u32,
@@ -81,7 +90,7 @@ enum Stage {
     /// Reading the parked mark, and waiting meanwhile.
     Mark,
     Waiting,
-    /// Reading the keys before the wait is over. The answer never leads to a take.
+    /// Reading the keys before the wait is over. The response never leads to a take.
     Peeking,
     Looking,
     Taking,
@@ -122,8 +131,9 @@ impl Challenge {
         }
     }
 
-    /// No earlier owner has sent a clean round after this: it would have read the key that is registered since, and this
-    /// node would have lost it. None when that rests on no whole wait: then only one's own first round tells.
+    /// Returns the latest time at which an earlier owner can have sent a clean round. A later round
+    /// would have seen and removed this node's key. Returns `None` without a full wait or a parked
+    /// mark, in which case only this node's first round gives a bound.
     fn earlier_owner_until(&self, now: Instant) -> Option<Instant> {
         let waited = now >= self.look_at;
         self.parked_at
@@ -150,7 +160,7 @@ impl Challenge {
         self.defers_since = self.defers_since.map(|at| normal(at, now));
         self.mark_at = self.mark_at.map(|at| normal(at, now));
         self.ready_until = self.ready_until.map(|at| normal(at, now));
-        // Only that it was read decides anything.
+        // Decisions depend only on whether the mark was read, not on when.
         self.parked_at = self.parked_at.map(|_| NORMAL_NOW);
     }
 }
@@ -170,7 +180,8 @@ impl Persistent {
         self.quick_retries > 0 && self.serials.marks().has_majority()
     }
 
-    /// When the next peek is due. A peek must be answered before the look, which it would delay.
+    /// Returns when the next peek is due. A peek must complete before the check, so as not to delay
+    /// it.
     pub(super) fn peek_at(&self) -> Option<Instant> {
         let Phase::Challenge(challenge) = &self.phase else {
             return None;
@@ -183,7 +194,7 @@ impl Persistent {
         (waits && is_in_time && is_useful).then_some(at)
     }
 
-    /// Whether the last state has another challenger's key with the majority's mark.
+    /// Returns whether the last state has another challenger's key with the majority mark.
     fn is_outnumbered(&self) -> bool {
         let (true, Some(state)) = (self.serials.marks().defers_to_majority(), &self.seen) else {
             return false;
@@ -196,7 +207,7 @@ impl Persistent {
         })
     }
 
-    /// All paths are registered.
+    /// Starts the challenge once all paths are registered.
     pub(super) fn challenge(&mut self, mut challenge: Challenge) {
         let check = self.demands_aptpl(Guard::AptplReadBack);
         challenge.stage = if check { Stage::Aptpl } else { Stage::Noting };
@@ -208,7 +219,7 @@ impl Persistent {
         }
     }
 
-    /// PTPL_A was read back after REGISTER.
+    /// Handles the PTPL_A value read back after REGISTER.
     pub(super) fn challenge_capabilities(&mut self) {
         let Phase::Challenge(challenge) = &mut self.phase else {
             return;
@@ -220,7 +231,8 @@ impl Persistent {
                 .as_ref()
                 .is_some_and(|seen| !seen.registrations.is_empty());
             if self.dispatch.config.policy.wait && others {
-                // The last REGISTER of any nexus decides: another's may have come in between.
+                // The last REGISTER from any nexus sets APTPL, and another node may have sent one
+                // since.
                 self.lost(None, Some(registered_at));
             } else {
                 self.refuse(Refused::NoAptpl);
@@ -262,7 +274,8 @@ impl Persistent {
         }
         let holds = held.is_some_and(|held| held.key == Some(key));
         let waits = noting && !self.has_earned(key) && !self.dispatch.config.policy.others_are_down;
-        // Others that contend are without their owner, which this node was: it had better be that again at once.
+        // This node was the owner, so other contenders have none. If there are any, resume
+        // ownership immediately.
         let alone = state.registrations.iter().all(|one| one.key == key);
         if holds && !waits && !(self.in_line && alone) {
             self.found_holding(noting);
@@ -292,9 +305,9 @@ impl Persistent {
         }
     }
 
-    /// One's own nexus is the holder: after a rebirth, or after a take whose answer was lost. The disk
-    /// refuses everybody else already, so that there is nothing to wait for. (Where it came to hold by an older RESERVE that
-    /// took effect late, it has waited.)
+    /// Wins because this node's nexus is already the holder, after a restart or a take whose
+    /// response was lost. The disk already refuses all other nodes, so no wait is needed. (If an
+    /// older, delayed RESERVE made it the holder, the wait has been done.)
     fn found_holding(&mut self, noting: bool) {
         let Phase::Challenge(challenge) = &self.phase else {
             return;
@@ -311,7 +324,7 @@ impl Persistent {
         self.win_after(earlier_until, false);
     }
 
-    /// The state after one's own REGISTER.
+    /// Notes the holder found after this node's REGISTER, and starts waiting.
     fn note(&mut self, held: Option<Reservation>) {
         let policy = self.dispatch.config.policy;
         let in_line = self.in_line;
@@ -352,7 +365,7 @@ impl Persistent {
         self.dispatch.question(|id| Output::ReadMark { id });
     }
 
-    /// What the superblock says, read after one's own REGISTER and after the holder was noted.
+    /// Handles the superblock's parked mark, read after registering and noting the holder.
     pub(super) fn on_mark(&mut self, id: CommandId, mark: Option<ParkedMark>) {
         let names_holder = self.dispatch.stands(Guard::ParkedMarkNamesHolder);
         let answered = self.dispatch.is_answered(id);
@@ -374,7 +387,7 @@ impl Persistent {
         }
     }
 
-    /// It has stood in line, if it has: from now on it contends.
+    /// Ends `stand_in_line`, if it was in effect, so that the machine contends normally.
     pub(crate) fn may_take(&mut self, now: Instant) {
         let was_in_line = std::mem::take(&mut self.in_line);
         if was_in_line && self.noted_has_parked() {
@@ -387,7 +400,7 @@ impl Persistent {
         self.handle(now, Input::Tick);
     }
 
-    /// It may take the disk for which it is ready. A permit that comes after the challenge was lost is void.
+    /// Allows a ready machine to take the disk. Ignored if the challenge was already lost.
     pub(crate) fn permit(&mut self, now: Instant) {
         if let Phase::Challenge(challenge) = &mut self.phase
             && challenge.ready_until.is_some()
@@ -397,12 +410,12 @@ impl Persistent {
         self.handle(now, Input::Tick);
     }
 
-    /// Somebody says that the disk was handed over.
+    /// Handles a hint that the disk was handed over.
     pub(super) fn look_for_the_mark_now(&mut self) {
         let now = self.dispatch.now;
         let has_log = self.dispatch.config.policy.has_log;
         match &mut self.phase {
-            // A read that is under way may have begun before the mark was there: another follows it.
+            // A read in flight may have started before the mark was written, so schedule another.
             Phase::Challenge(challenge)
                 if has_log
                     && matches!(
@@ -452,7 +465,7 @@ impl Persistent {
         }
     }
 
-    /// Preempts the noted holder, or reserves the disk that nobody holds.
+    /// Preempts the noted holder, or reserves the disk if it has none.
     fn take(&mut self) {
         let kind = self.wanted_kind();
         let abort = self.uses_abort();
@@ -513,7 +526,7 @@ impl Persistent {
         self.ask(path, verb);
     }
 
-    /// PREEMPT or RESERVE came back.
+    /// Handles the response to PREEMPT or RESERVE.
     pub(super) fn taken(&mut self, verb: &Verb, answer: &Answer) {
         let Phase::Challenge(challenge) = &mut self.phase else {
             return;
@@ -549,7 +562,8 @@ impl Persistent {
         }
     }
 
-    /// Own key was removed: by the noted holder if that still holds, and then it is alive.
+    /// Handles the removal of this node's key. If the noted holder still holds the disk, it removed
+    /// the key and is therefore alive.
     fn lost_to_defender(
         &mut self,
         noted: Option<Reservation>,
@@ -562,7 +576,8 @@ impl Persistent {
             Some(key) if self.dispatch.stands(Guard::DuplicateNodeRefused) => {
                 self.refuse(Refused::DuplicateNode { key });
             }
-            // It removed the key before it parked: it defends no more, and there is nothing to wait for.
+            // The holder removed the key before parking and no longer defends, so there is no need
+            // to wait.
             Some(_) | None if self.noted_has_parked() && held == noted => {
                 self.register_again(held);
             }
@@ -574,7 +589,8 @@ impl Persistent {
         }
     }
 
-    /// A waiting contender registers again at once, out of its turn.
+    /// Registers again immediately, without the usual back-off, if the policy is to keep
+    /// contending.
     fn register_again(&mut self, held: Option<Reservation>) {
         let now = self.dispatch.now;
         if !self.dispatch.config.policy.wait {
@@ -593,15 +609,15 @@ impl Persistent {
         matches!(&self.phase, Phase::Challenge(challenge) if challenge.parked_at.is_some())
     }
 
-    /// Does this node wait anyhow, behind a holder of its own cluster? Foreign keys that come up then are
-    /// the holder's to remove, and not the end of every waiting contender.
+    /// Returns whether this node is waiting behind a holder from its own cluster. That holder
+    /// removes foreign keys, so they need not stop every waiting contender.
     pub(super) fn waits_behind(&self, held: Option<Reservation>) -> bool {
         let holder = held.and_then(|held| held.key);
         self.dispatch.config.policy.wait
             && holder.is_some_and(|key| self.owner_of(key) != KeyOwner::Foreign)
     }
 
-    /// The race was lost. A loser starts over one wait after its REGISTER, and in the nodes' order.
+    /// Handles a lost race. Losers retry one challenge wait after their REGISTER, in node order.
     pub(super) fn lost(&mut self, holder: Option<Reservation>, registered_at: Option<Instant>) {
         let registered_at = registered_at.unwrap_or(self.dispatch.now);
         self.lost_until(
@@ -610,7 +626,7 @@ impl Persistent {
         );
     }
 
-    /// As [`Self::lost`], to start over at this time at the earliest.
+    /// Like [`Self::lost`], but retries no sooner than `earliest`.
     fn lost_until(&mut self, holder: Option<Reservation>, earliest: Instant) {
         let now = self.dispatch.now;
         if !self.dispatch.config.policy.wait {

@@ -1,38 +1,40 @@
-//! The owner's rounds: what a defender does every defend interval, and on everything it meets.
+//! The defence round that an owner runs every defend interval.
 //!
 //! ```text
 //!   every d, on every free path: READ STATE
 //!        |
-//!        +-- holds, alone ----------------------> clean: proved from the read's send
+//!        +-- holds, alone ----------------------> clean: proved as of the read's send time
 //!        +-- holds, others registered ----------> PREEMPT each, read again
 //!        |                                          conflict, attention: read again at once
-//!        +-- registered, nobody holds ----------> RESERVE, Exposed, read again
-//!        +-- another holds ---------------------> deposed
+//!        +-- registered, no holder -------------> RESERVE, Exposed, read again
+//!        +-- another holder --------------------> deposed
 //!        +-- key gone --------------------------> power loss, or deposed
-//!        +-- no definite answer on any path ----> round failed; ownership ages on
+//!        +-- no definite response on any path --> round failed; the proof keeps ageing
 //! ```
 //!
-//! A reset that a challenger or a stranger sent is an attention here and nothing more: persistent
-//! reservations survive it, and the read that drained it decides.
+//! A reset from a challenger or a foreign initiator only causes an attention. Persistent
+//! reservations survive it, and the read that drained the attention decides the round.
 //!
-//! Several paths read at the same time; the first that shows a clean state proves, so that a path that
-//! hangs holds up nothing. A path that dies under its reservation is left as it is: the holder's key is
-//! this node's, so this node is the owner still, and defends from another path. Moving the reservation
-//! would remove its own key from other paths for a moment; only a release does that (see `leave`).
+//! All paths read concurrently and the first clean state is the proof, so a hung path delays
+//! nothing. If the path that holds the reservation dies, the reservation stays there: the holder's
+//! key is still this node's, so the node remains the owner and defends over another path. Moving
+//! the reservation would briefly remove the key from the other paths, so only a release does that
+//! (see `leave`).
 //!
-//! A path that comes (back) during a term joins it: it is given the term's key, once, after a clean round that was
-//! sent since. Until then it may be read over, for REGISTER on it would make an owner that was deposed
-//! meanwhile, and whose clock did not tell it so, a registrant again, under the very key that its late PREEMPTs
-//! carry. One that failed is
-//! tried again some rounds later. One on which a change conflicted is doubted: others may have the key while
-//! it has not, so the next change goes over another path, and it joins anew.
+//! A path that appears or recovers during a term joins it: the path is given the term's key once,
+//! after a clean round sent since it appeared. Until then it is used only for reads. Otherwise an
+//! owner that was deposed without its clock revealing it would register again, under the same key
+//! that its delayed PREEMPTs carry. A path that fails to join is retried a few rounds later. A path
+//! on which a change conflicted may lack the key although other paths have it, so the next change
+//! uses another path and the suspect path joins again.
 //!
-//! When the disk's generation has moved, somebody has registered, and the last REGISTER decides about APTPL for
-//! the whole unit: then PTPL_A is read between two rounds, and switched on again (see `win`). A power loss sets the
-//! generation to zero, so a number can come back: it counts only while no other number and no power-on has been seen.
+//! A new generation means that some nexus has registered, and the last REGISTER sets APTPL for the
+//! whole unit. PTPL_A is then read between two rounds and re-enabled if needed (see `win`). A power
+//! loss resets the generation to zero, so numbers can repeat. A remembered generation is therefore
+//! valid only until another number or a power-on is seen.
 //!
-//! Invariants: one change is out at a time; a round reads at most [`READS_MAX`] times; an owner that is
-//! not fed starts no round.
+//! Invariants: at most one change is outstanding; a round reads at most [`READS_MAX`] times; an
+//! owner that is not fed starts no round.
 
 use super::super::guards::Guard;
 use super::super::tenure::{Tenure, is_stale};
@@ -46,14 +48,14 @@ use super::{
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How often one round reads: each time for what was removed, a conflict or an attention. The interval
-/// ends the round in any case.
+/// Maximum number of reads per round. Each sweep, conflict or attention needs another read. The
+/// round ends with the defend interval in any case.
 const READS_MAX: u32 = 8;
-/// How often in a row the disk may keep a key that it says to have removed before the round has failed for that.
+/// A round fails after the disk has kept a supposedly removed key this many times in a row.
 const KEPT_MAX: u32 = 2;
-/// How often in a row APTPL is switched on again where it is found off.
+/// Maximum number of consecutive attempts to re-enable APTPL.
 const APTPL_TRIES_MAX: u32 = 3;
-/// Foreign registrations within a minute that are a fight.
+/// Number of foreign registrations within a minute at which the disk counts as contested.
 const CONTESTED: usize = 3;
 const CONTESTED_WITHIN: Duration = Duration::from_secs(60);
 
@@ -62,40 +64,40 @@ pub(super) struct Owning {
     key: Key,
     pub(super) tenure: Tenure,
     round: Option<Round>,
-    /// A round is owed, as soon as a path is free and none is under way: this host stood still during the last one, or
-    /// no path was free when one was due.
+    /// Whether to start a round as soon as a path is free and no round is running. Set if this host
+    /// stalled during the last round, or if no path was free when one was due.
     again: bool,
     /// A path that is being given the term's key.
     join: Option<Join>,
     aptpl: Aptpl,
 }
 
-/// Persistence through power loss, as far as it is known.
+/// The known state of persistence through power loss.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Aptpl {
-    /// The generation at which it was on.
+    /// The generation at which APTPL was seen enabled.
     on_at: Option<u32>,
-    /// The look, or the REGISTER, that is out, and the generation before it.
+    /// The outstanding capabilities read or REGISTER, and the generation before it.
     out: Option<(CommandId, u32)>,
-    /// How often it has been found off in a row.
+    /// Number of consecutive times that APTPL was found disabled.
     off: u32,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Round {
-    /// Reads that are out.
+    /// Outstanding reads.
     reads: BTreeMap<PathId, CommandId>,
     reads_left: u32,
-    /// The one change that is out.
+    /// The outstanding change, if any.
     change: Option<CommandId>,
-    /// Being removed.
+    /// The registrations being removed.
     sweep: Vec<Registration>,
     removals: Removals,
     /// How many keys were removed.
     removed: u32,
-    /// It has been told that they are too many.
+    /// Whether `Event::Crowded` was emitted in this round.
     crowded: bool,
-    /// When the read was sent that found them.
+    /// The send time of the read that found the registrations in `sweep`.
     found_at: Instant,
 }
 
@@ -105,7 +107,8 @@ struct Join {
     id: CommandId,
     /// The path may have had the term's key before.
     had_key: bool,
-    /// Nothing is left that it may have, but for the term's key itself: does it share another path's registration?
+    /// Whether this REGISTER tests if the path shares another path's registration. Used when the
+    /// term's key is the only key that the path may still have.
     asks: bool,
 }
 
@@ -125,7 +128,7 @@ impl Owning {
         }
     }
 
-    /// PTPL_A is read again after the next clean round, whatever its generation.
+    /// Forces PTPL_A to be read after the next clean round, regardless of the generation.
     pub(super) const fn doubt_aptpl(&mut self) {
         self.aptpl.on_at = None;
     }
@@ -185,7 +188,8 @@ impl Persistent {
         }
     }
 
-    /// This host stood still: what was proved before may not be true any more. A round that is due begins by itself.
+    /// Proves ownership again after a stall, which may have invalidated the last proof. A round
+    /// that is already due starts automatically.
     pub(super) fn prove_again(&mut self) {
         let fed_at = self.fed_at;
         let Phase::Owning(owning) = &mut self.phase else {
@@ -221,7 +225,7 @@ impl Persistent {
         self.read_on_all_paths();
     }
 
-    /// Reads the state on every path that is free; earlier reads of the round do not count any more.
+    /// Reads the state on every free path, superseding the round's earlier reads.
     fn read_on_all_paths(&mut self) {
         let Phase::Owning(owning) = &mut self.phase else {
             return;
@@ -262,7 +266,7 @@ impl Persistent {
         });
     }
 
-    // --------------------------------------------------------------- answers
+    // ------------------------------------------------------------- responses
 
     pub(super) fn on_round_answer(
         &mut self,
@@ -341,7 +345,7 @@ impl Persistent {
             return;
         };
         let changing = round.change.is_some();
-        // What was read while a key was being removed tells nothing of that.
+        // A read that overlapped a removal cannot show whether the removal worked.
         if !changing && let Some((kept, KEPT_MAX)) = round.removals.kept(state) {
             self.round_failed(&removals::words(kept));
             return;
@@ -351,7 +355,7 @@ impl Persistent {
                 self.clean_round(sent_at);
                 self.look_at_aptpl(path, state.generation);
             }
-            // Another path's read has found them already.
+            // Another path's read has already triggered the change.
             Verdict::Others(_) | Verdict::NoHolder if changing => {}
             Verdict::Others(others) => {
                 round.sweep = others;
@@ -445,14 +449,15 @@ impl Persistent {
                 Answer::Done(_),
             ) => self.removed(path, *victim),
             (Verb::Reserve { .. }, Answer::Done(_)) => {
-                // Nobody was kept out since the last clean round.
+                // The disk may have been unreserved since the last clean round.
                 let age = self.tenure().map(|tenure| tenure.age(&self.dispatch));
                 if let Some(at_most) = age {
                     self.dispatch.tell(Event::Exposed { at_most });
                 }
                 self.read_on_all_paths();
             }
-            // Somebody else acts on the disk, or nothing was performed: look again at once.
+            // Another initiator is active, or the command was not performed: read again
+            // immediately.
             (_, Answer::Conflict { .. } | Answer::Attention(_) | Answer::Done(_)) => {
                 self.read_on_all_paths();
             }
@@ -486,7 +491,7 @@ impl Persistent {
         self.remove_next(path);
     }
 
-    /// Tells when the round has more keys to remove than the times cover.
+    /// Emits `Crowded` if the round has more keys to remove than the timing parameters allow for.
     fn tell_crowded(&mut self) {
         let covered = self.dispatch.config.times.removable_keys;
         let Phase::Owning(Owning {
@@ -503,7 +508,7 @@ impl Persistent {
         }
     }
 
-    /// Three foreign registrations within a minute: somebody is fighting over this disk.
+    /// Counts a foreign registration, and emits `Contested` after three within a minute.
     pub(super) fn count_foreign(&mut self, registration: Registration) {
         let now = self.dispatch.now;
         self.foreign_removed.push_back(now);
@@ -520,8 +525,8 @@ impl Persistent {
 
     // ----------------------------------------------------------------- aptpl
 
-    /// A round was clean at this generation. What is asked here comes back before the next round, or else the
-    /// next clean round asks.
+    /// Reads PTPL_A if needed, after a clean round at `generation`. If the read might not complete
+    /// before the next round, it is left to the next clean round.
     fn look_at_aptpl(&mut self, path: PathId, generation: u32) {
         let demanded = self.demands_aptpl(Guard::AptplKeptOn);
         let bound = self.dispatch.config.times.command_bound;
@@ -539,7 +544,8 @@ impl Persistent {
 
     fn aptpl_answer(&mut self, path: PathId, generation: u32, answer: &Answer) {
         let Answer::Done(Reply::Capabilities(can)) = answer else {
-            // Of the REGISTER, or of no definite end: the next clean round looks.
+            // A response to the REGISTER, or no definite outcome. The next clean round checks
+            // again.
             return;
         };
         self.capabilities = *can;
@@ -569,7 +575,7 @@ impl Persistent {
 
     // ----------------------------------------------------------------- paths
 
-    /// Gives the term's key to a path that has come, one at a time.
+    /// Registers the term's key on newly available paths, one at a time.
     fn join_paths(&mut self) {
         let further = self.keys_to_join_over();
         let options = self.register_options();
@@ -609,7 +615,8 @@ impl Persistent {
         });
     }
 
-    /// Keys that a path may have from another life of this node; the term's own is none of them.
+    /// Returns the keys that a path may have from other incarnations of this node, excluding the
+    /// term's key.
     fn keys_to_join_over(&self) -> Vec<Key> {
         let own = self.key;
         let keys = self.keys_of_other_lives().into_iter();
@@ -635,7 +642,7 @@ impl Persistent {
             Answer::Conflict { .. } if asks => {
                 let shared = self.paths.shares(path);
                 self.paths.set_shares(path, false);
-                // Without that it is tried like any other path.
+                // A path that no longer shares a registration is retried like any other.
                 if !shared {
                     self.paths.fail(path);
                 }
@@ -648,7 +655,8 @@ impl Persistent {
                 self.dispatch.tell(Event::Registered { path, key });
                 self.dispatch.tell(Event::Path { path, usable: true });
             }
-            // It may have had the term's key, and has nothing else, nor is it without a registration: it has it still.
+            // The path may have had the term's key. It is registered and has no other key, so it
+            // still has that one.
             Answer::Conflict { .. }
                 if had_key && self.paths.next_to_join(path, key, &further).is_none() =>
             {

@@ -1,28 +1,35 @@
-//! Taking away what is this node's: after a lost race, a refusal, and at an operator's word.
+//! Removes this node's registrations and reservation after a lost race, a refusal or an operator's
+//! request.
 //!
 //! ```text
-//!   read the state --+-- nothing of ours ------------------------------> done, confirmed
-//!        ^           +-- ours holds, and nobody asked for a release: stays holder
-//!        ^           +-- ours holds ---- RELEASE on each path in turn
-//!        |           |                   none did it (the holder's path is dead): PREEMPT one's own key
-//!        |           |                   from a live path, which moves the reservation there
+//!   read the state --+-- nothing of ours ----- done, confirmed
+//!        ^           +-- ours holds, and no release was requested: remain the holder
+//!        |           +-- ours holds ---------- RELEASE on each path in turn. If none works
+//!        |           |                         (the holder's path is dead), PREEMPT our key
+//!        |           |                         from a live path to move the reservation there
 //!        |           +-- ours is registered -- REGISTER(key, none) on each path in turn
 //!        +-------------------+
 //! ```
 //!
-//! An owner's first read is the last look at its term: another that holds, or its own key gone (but by a power loss), means
-//! that it has lost the disk, though nothing had told it so before. What is still its own is taken away all the same.
+//! An owner's first read is the final check of its term. If there is another holder, or its key is
+//! gone for any reason but a power loss, it has lost the disk without noticing. Its remaining
+//! registrations are removed regardless.
 //!
-//! Invariants: the disk is given back only at an operator's word, or by an owner that took it again after a power loss
-//! and finds the epoch another's, for a RELEASE opens it, and whatever an owner of before has under way lands then; a
-//! loser or a refused node that turns out to hold stays holder, as if it were dead, until it contends again or another one
-//! challenges it; a holder's registration is never taken away before its reservation (on the target that
-//! would release it while other paths could still write, SPC-4 5.13.11.2); a loser that finds itself
-//! holding has won after all, but for one whose wins come to nothing again and again, or that has an unregister under way
-//! whose end it does not know (it would take the term away; the disk stays closed instead); each step is tried
-//! once on each path, but for an unregister that was not performed, a few times, so this ends; taking a key
-//! away carries the APTPL bit as registering it does; only a read that shows nothing of this node is
-//! "withdrawn".
+//! Invariants:
+//! * The disk is released only at an operator's request, or by an owner that retook it after a
+//!   power loss and found another node's epoch. A RELEASE unprotects the disk, so a previous
+//!   owner's in-flight writes could land.
+//! * A loser or refused node that turns out to be the holder remains so, as if it had died, until
+//!   it contends again or is challenged.
+//! * A holder's registration is never removed before its reservation. The target would release the
+//!   reservation while other paths could still write (SPC-4 5.13.11.2).
+//! * A loser that turns out to be the holder has won after all, unless its wins have repeatedly
+//!   failed or it has sent an unregister with an unknown outcome. That unregister could end the
+//!   term, so the disk just stays reserved.
+//! * Leaving terminates: each step is tried once per path, except that an unregister that was not
+//!   performed is retried a few times.
+//! * Unregistering carries the same APTPL bit as registering.
+//! * "Withdrawn" is reported only after a read that shows nothing of this node.
 
 use super::super::guards::Guard;
 use super::super::tenure::Tenure;
@@ -32,37 +39,40 @@ use super::{
     Reservation, Stopped, Verb, normal,
 };
 
-/// How often a path is sent an unregister: for each key that it may have, and a few attentions that were
-/// pending.
+/// Maximum number of unregister commands per path: one for each key that it may have, plus a few
+/// for pending attentions.
 const SENDS_MAX: usize = 8;
-/// How often in a row a loser that finds itself holding tries to make a term of it, before it lets
-/// others challenge it.
+/// Maximum number of consecutive attempts to start a term by a loser that turns out to be the
+/// holder. After that it lets other nodes challenge it.
 const WINS_MAX: u32 = 3;
 
-/// What comes afterwards.
+/// What the machine does after leaving.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum After {
-    /// Contend again, then.
+    /// Contend again at this time.
     Rest(Instant),
-    /// Stand still for good.
+    /// Stop permanently.
     Stop(Stopped),
 }
 
 impl After {
-    /// Told to stop meanwhile: a contender contends no more. Whoever owned the disk, or was refused, ends as it would have.
+    /// Handles a stop request while leaving. A contender withdraws. For a former owner or a refused
+    /// node the outcome is unchanged.
     pub(super) fn is_told_to_stop(&mut self) {
         if self.is_lost_race() {
             *self = Self::Stop(Stopped::Withdrawn);
         }
     }
 
-    /// A lost race: nothing is given back that turns out to be won.
+    /// Returns whether the node is leaving after a lost race, in which case it keeps a disk that it
+    /// turns out to have won.
     const fn is_lost_race(&self) -> bool {
         matches!(self, Self::Rest(_) | Self::Stop(Stopped::NotTaken { .. }))
     }
 
-    /// At an operator's word the disk is given back; and by an owner that took it again after a power loss and learns
-    /// that it is another's. Whoever else turns out to hold it stays holder.
+    /// Returns whether to release the reservation: at an operator's request, or if an owner retook
+    /// the disk after a power loss and found that it belongs to another node. Otherwise a holder
+    /// remains the holder.
     const fn gives_back(&self) -> bool {
         matches!(
             self,
@@ -70,7 +80,8 @@ impl After {
         )
     }
 
-    /// A copy of this node may hold with this node's very key: its reservation is not ours to give back.
+    /// Returns whether a clone of this node may hold the disk with the same key. Its reservation
+    /// must not be released.
     const fn is_of_a_duplicate(&self) -> bool {
         matches!(
             self,
@@ -82,13 +93,13 @@ impl After {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Leaving {
     after: After,
-    /// The term that is given back, until the first read has shown whether it lasted.
+    /// The term being released, kept until the first read shows whether it was still valid.
     term: Option<Tenure>,
     /// Every key that may be ours.
     keys: Vec<Key>,
     released: Vec<PathId>,
     moved: bool,
-    /// Paths that are through with it, whatever came of it.
+    /// Paths that have finished unregistering, successfully or not.
     unregistered: Vec<PathId>,
     /// The path of each unregister that was sent.
     sent: Vec<PathId>,
@@ -136,7 +147,7 @@ impl Persistent {
         }
     }
 
-    /// The last look at the term: did it last?
+    /// Checks whether the term lasted until the release.
     fn judge_term(&mut self, state: &PersistentState) {
         let lost_power = self.attentions.reset && !self.attentions.preempted;
         let Phase::Leaving(leaving) = &mut self.phase else {
@@ -225,15 +236,15 @@ impl Persistent {
         }
     }
 
-    /// A RELEASE would open the disk, and whatever an owner of before has under way would land. It stays closed, as after
-    /// the death of its holder, until somebody challenges; and whoever waits lets two waits pass, in which it sweeps nobody
-    /// away.
+    /// Keeps the reservation, because a RELEASE would let a previous owner's in-flight writes land.
+    /// The disk stays reserved, as if its holder had died, until a node challenges. If this node
+    /// keeps contending, it rests for two more challenge waits, during which it removes no keys.
     fn stay_holder(&mut self) {
         let wait = self.dispatch.config.times.challenge_wait;
         if let Phase::Leaving(leaving) = &mut self.phase {
             match &mut leaving.after {
                 After::Rest(until) => *until = *until + wait * 2,
-                // It is this node that holds, and nobody else.
+                // The holder is this node, so `NotTaken` would be wrong.
                 After::Stop(stopped @ Stopped::NotTaken { .. }) => {
                     *stopped = Stopped::Released { confirmed: false };
                 }
@@ -275,7 +286,8 @@ impl Persistent {
         }
     }
 
-    /// A change came back. One that was not performed is tried again; one whose end is not known is not.
+    /// Handles the response to a change. The change is retried if it was not performed, but not if
+    /// its outcome is unknown.
     pub(super) fn leave_answer(&mut self, path: PathId, verb: &Verb, answer: &Answer) {
         let Phase::Leaving(leaving) = &mut self.phase else {
             return;
@@ -290,7 +302,7 @@ impl Persistent {
         self.read_state();
     }
 
-    /// Done, or as far as it goes.
+    /// Finishes leaving, after the cleanup has completed or cannot proceed.
     pub(super) fn left(&mut self, confirmed: bool) {
         let Phase::Leaving(leaving) = &self.phase else {
             return;

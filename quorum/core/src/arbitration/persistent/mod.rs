@@ -1,32 +1,44 @@
 //! Arbitration by persistent reservations (SPC-3 and later, NVMe).
 //!
 //! ```text
-//!   Idle --Start--> Probing --> Registering --> Challenge --------> Win -----------> Owning
-//!                     ^  |           |        note, wait w,     sweep, barrier,   rounds every d,
-//!                     |  |           |        look, take        first clean        Held, then Owner
-//!                     |  |           |            |             round               |    |    |
-//!                     |  refused     +---- lost --+---- lost -----+                 |    |    | power loss
-//!                     |  |                 v                                        |    |    v
-//!                     |  +------------> Leaving (own key away)  <---- Release ------+    |  Registering, RESERVE,
-//!                  Resting <--- wait -----+                                              |  barrier, epoch: Win
-//!                     |                   v                                              v
-//!                     +---- Release --> Stopped <------------- deposed, self-stop, park -+
+//! Idle --Start--> Probing -> Registering -> Challenge ---> Win ----------> Owning
+//!                  ^  |         |         note, wait w,  sweep, barrier,  rounds every d,
+//!                  |  |         |         check, take    first clean      Held, then Owner
+//!                  |  |         |            |           round             |  |  |
+//!                  |  refused   +---- lost --+---- lost ---+               |  |  | power loss
+//!                  |  |                v                                   |  |  v
+//!                  |  +-----------> Leaving (unregister) <---- Release ----+  | Registering,
+//!               Resting <--- wait -----+                                      | RESERVE,
+//!                  |                   v                                      | barrier,
+//!                  +--- Release --> Stopped <----- deposed, self-stop, park --+ epoch: Win
 //! ```
 //!
-//! One file for each part, by what it does: [`probe`] looks before anything is changed, [`register`] puts
-//! one fresh key on every path, [`challenge`] notes, waits, looks and takes, [`win`] makes a take into a
-//! term, [`defence`] runs the rounds, [`power_loss`] re-takes, [`leave`] takes away what is ours, [`paths`]
-//! knows what each path has registered, [`verdict`] reads a state, [`removals`] sees whether what was removed is gone,
-//! [`answers`] passes each answer of the disk to the part that waits for it.
+//! Modules:
+//! * [`probe`] inspects the disk before any change;
+//! * [`register`] puts one fresh key on every path;
+//! * [`challenge`] notes the holder, waits, checks and takes;
+//! * [`win`] turns a take into a term;
+//! * [`defence`] runs the rounds;
+//! * [`power_loss`] retakes the disk;
+//! * [`leave`] removes this node's registrations and reservation;
+//! * [`paths`] tracks each path's registration;
+//! * [`verdict`] interprets the disk's state;
+//! * [`removals`] verifies that removed keys are gone;
+//! * [`responses`] routes each response to the phase that waits for it.
 //!
 //! Invariants:
-//! * A key is sent with REGISTER once; only a path that joins during a term is given the term's key.
-//! * No PREEMPT or RESERVE before a whole challenge wait from the GOOD of the last REGISTER, but for a
-//!   parked mark, an own nexus that holds, and the operator's word.
-//! * Whatever does not come to a definite end is followed by a read of the state; nothing is guessed.
-//! * Ownership is as old as the send of the last read that showed this node holding and nobody else.
+//! * A key is sent with REGISTER once; only a path that joins during a term is given the term's
+//!   key.
+//! * No PREEMPT or RESERVE is sent until a full challenge wait after the last REGISTER returned
+//!   GOOD. The exceptions are a parked mark, this node's nexus being the holder, and the operator's
+//!   confirmation.
+//! * Every command without a definite outcome is followed by a read of the state; nothing is
+//!   guessed.
+//! * Ownership dates from the send time of the last read that showed this node as the holder and
+//!   only registrant.
 //!
-//! What it never does: REGISTER AND IGNORE EXISTING KEY, CLEAR, a reset wider than the LUN, a write.
+//! The machine never sends REGISTER AND IGNORE EXISTING KEY, CLEAR, a reset wider than the LUN, or
+//! a write.
 
 mod answers;
 mod challenge;
@@ -62,11 +74,11 @@ use std::collections::VecDeque;
 use verdict::ports_with;
 use win::Win;
 
-/// How many commands in a row may come to no definite end before a contender gives up: with half a
-/// defend interval between them some four rounds of a live owner have passed.
+/// Number of consecutive commands without a definite outcome after which a contender gives up. They
+/// are half a defend interval apart, so this spans about four rounds of a live owner.
 const STUMBLES_MAX: u32 = 8;
 
-/// The machine.
+/// The arbitration machine for persistent reservations.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Persistent {
     dispatch: Dispatch,
@@ -74,47 +86,48 @@ pub(crate) struct Persistent {
     paths: Paths,
     /// The key that was sent last.
     key: Option<Key>,
-    /// On how many paths.
+    /// Number of paths on which `key` was sent.
     key_sent: u32,
     /// An unregister has gone unanswered since `key` was chosen. It can still take effect at any
     /// time, so no term may begin under that key.
     key_may_vanish: bool,
     capabilities: Capabilities,
-    /// The type that this node takes and holds with.
+    /// The reservation type that this node uses.
     kind: ReservationType,
     /// The state that was read last.
     seen: Option<PersistentState>,
     phase: Phase,
     /// The one command that a phase other than [`Phase::Owning`] waits for.
     errand: Errand,
-    /// When whoever is served last said that it is alive.
+    /// When the client last reported that it is alive.
     fed_at: Instant,
     attentions: Attentions,
     /// The target refused PREEMPT AND ABORT.
     abort_refused: bool,
-    /// The target does not take the APTPL bit.
+    /// Whether the target rejected the APTPL bit.
     aptpl_refused: bool,
-    /// The key with which this node may be found holding: a take was sent with it, or it replaced the holder's.
+    /// The key with which this node may legitimately be the holder, because it was used in a take
+    /// or replaced the holder's key.
     may_hold: Option<Key>,
-    /// How often in a row a take was a win, and no term came of it.
+    /// Number of consecutive wins that did not lead to a term.
     wins: u32,
-    /// The disk has been described to the people already.
+    /// Whether the disk's initial state has been reported.
     described: bool,
-    /// Told to stop, and waits for the command that is out.
+    /// Whether a stop request is waiting for the outstanding command.
     leave_asked: bool,
-    /// It registers, and takes nothing yet.
+    /// Whether the machine only registers and may not take the disk yet.
     in_line: bool,
-    /// It takes nothing without a permit.
+    /// Whether each take needs a permit.
     asks_first: bool,
-    /// How often it may still register again at once when the owner has removed its key.
+    /// Remaining number of immediate re-registrations after the owner removes this node's key.
     quick_retries: u32,
-    /// When foreign registrations were removed; the last three.
+    /// The times of the last three removals of foreign registrations.
     foreign_removed: VecDeque<Instant>,
-    /// When a path came last, if one ever did.
+    /// When a path last became usable, if ever.
     path_came_at: Option<Instant>,
 }
 
-/// Where the machine stands.
+/// The machine's current phase.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum Phase {
     Idle,
@@ -128,7 +141,7 @@ enum Phase {
     Stopped(Stopped),
 }
 
-/// Attentions met since the last clean round.
+/// Attentions received since the last clean round.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 struct Attentions {
     /// Power on, or a reset.
@@ -201,7 +214,7 @@ impl Persistent {
             Input::PathChanged { path, usable } => self.on_path_changed(path, usable),
         }
         self.run_timers();
-        // Only a driver that has seen what is registered can tell which serials were used.
+        // The driver must have seen the registered keys to know which serials were used.
         let going = !matches!(self.phase, Phase::Idle | Phase::Stopped(_));
         if going && self.seen.is_some() && self.serials.should_ask() {
             self.dispatch.push(Output::NeedSerials);
@@ -316,8 +329,8 @@ impl Persistent {
         (machine, renamed)
     }
 
-    /// The type that this node holds with: with one nexus its holder alone may write; with several, each
-    /// of them must.
+    /// Returns the reservation type to use. With one nexus only the holder may write. With several,
+    /// each of them must be able to.
     fn wanted_kind(&self) -> ReservationType {
         let nexuses = self.seen.as_ref().map_or(0, |state| {
             let own = |registration: &&Registration| Some(registration.key) == self.key;
@@ -335,7 +348,8 @@ impl Persistent {
         KeyOwner::of(key, self.dispatch.config.cluster, self.dispatch.config.node)
     }
 
-    /// Has a nexus this node's key that was not given it by this node? Told, if so.
+    /// Returns whether this node's key is on a nexus that it was not sent to, and emits an event if
+    /// so.
     fn key_is_shared(&mut self, state: &PersistentState, key: Key) -> bool {
         let can = &self.capabilities;
         if can.host_registration
@@ -353,12 +367,12 @@ impl Persistent {
         shared
     }
 
-    /// Must PTPL_A be 1?
+    /// Returns whether PTPL_A must be 1.
     fn demands_aptpl(&self, guard: Guard) -> bool {
         !self.dispatch.config.policy.accept_no_aptpl && self.dispatch.stands(guard)
     }
 
-    /// Is a reservation under this key of this node's own doing?
+    /// Returns whether a reservation under `key` results from this node's own deliberate action.
     fn has_earned(&self, key: Key) -> bool {
         self.may_hold == Some(key) || !self.dispatch.stands(Guard::HoldingIsEarned)
     }
@@ -390,7 +404,8 @@ impl Persistent {
         }
     }
 
-    /// The self-stop age comes before anything that has arrived: a reply that is older proves nothing.
+    /// Stops the machine and returns `true` if the self-stop age is reached. This precedes any
+    /// input, because a reply older than that proves nothing.
     fn stop_when_over(&mut self) -> bool {
         let Some(tenure) = self.tenure() else {
             return false;
@@ -423,16 +438,16 @@ impl Persistent {
         }
     }
 
-    // --------------------------------------------------------------- errands
+    // --------------------------------------------------- sequential commands
 
-    /// Sends this verb on this path, and waits for its answer.
+    /// Sends `verb` on `path` and makes it the awaited command.
     fn ask(&mut self, path: PathId, verb: Verb) {
         self.paths.will_send(path, &verb);
         self.errand.retry_at = None;
         self.errand.awaited = Some(self.dispatch.perform(path, verb));
     }
 
-    /// Reads the state on a path that is free, registered if there is one.
+    /// Reads the state on a free path, preferring a registered one.
     fn read_state(&mut self) {
         self.read(Verb::ReadState);
     }
@@ -448,7 +463,8 @@ impl Persistent {
         self.paths.best(|path| !self.dispatch.is_busy(path))
     }
 
-    /// A command came to no definite end: the phase is taken up again a little later, with a read.
+    /// Handles a command without a definite outcome. The phase resumes with a read after a short
+    /// delay.
     fn stumble(&mut self, answer: &Answer) {
         let why = trouble(answer).unwrap_or_else(|| format!("unexpected answer {answer:?}"));
         self.stumble_for(&why);
@@ -478,14 +494,14 @@ impl Persistent {
         }
     }
 
-    /// Too many commands came to no definite end.
+    /// Gives up after too many commands without a definite outcome.
     fn give_up(&mut self, why: &str) {
         if let Phase::Leaving(_) = &self.phase {
             self.left(false);
             return;
         }
         if self.dispatch.config.policy.wait {
-            // A whole round, so that a disk that fails at once is not asked all the time.
+            // Rest for a whole round, so as not to hammer a disk that fails immediately.
             let times = &self.dispatch.config.times;
             let until = self.dispatch.now + times.defend_interval + self.dispatch.config.own_turn();
             self.dispatch.tell(Event::Lost {
@@ -498,8 +514,8 @@ impl Persistent {
         }
     }
 
-    /// Ends without ever owning the disk; what was registered is taken away. An owner that cannot take its
-    /// disk again has lost it: whoever it serves must hear of a loss.
+    /// Unregisters and stops without having owned the disk. An owner that cannot retake its disk
+    /// stops as deposed instead, so that its client learns of the loss.
     fn refuse(&mut self, refused: Refused) {
         let after = match self.tenure() {
             Some(_) => Stopped::Deposed { holder: None },
@@ -508,8 +524,9 @@ impl Persistent {
         self.leave(After::Stop(after));
     }
 
-    /// What every REGISTER carries, also one that takes a key away: the bit of the last REGISTER of any
-    /// nexus counts for the whole logical unit (SPC-4 5.13.5), the owner's reservation too.
+    /// Returns the options for every REGISTER, including one that unregisters. The APTPL bit of the
+    /// last REGISTER from any nexus applies to the whole logical unit (SPC-4 5.13.5), including the
+    /// owner's reservation.
     fn register_options(&self) -> RegisterOptions {
         RegisterOptions {
             aptpl: self.capabilities.aptpl_capable != Support::No && !self.aptpl_refused,
@@ -527,10 +544,10 @@ impl Persistent {
         self.stop(Stopped::Deposed { holder });
     }
 
-    // ----------------------------------------------------------------- words
+    // -------------------------------------------------------------- requests
 
-    /// Sending the mark was the point of no return, whatever the answer: nothing is sent any more, and
-    /// the registration stays for whoever reads the mark.
+    /// Stops without sending any further command. Sending the mark was the point of no return,
+    /// whatever the response. The registration stays for the node that reads the mark.
     fn park(&mut self) {
         if !matches!(self.phase, Phase::Stopped(_)) {
             self.stop(Stopped::Parked);
@@ -553,7 +570,7 @@ impl Persistent {
         }
     }
 
-    /// How a machine that is told to stop ends.
+    /// Returns the final state for a machine that is asked to stop.
     fn farewell(&self) -> Stopped {
         match self.tenure() {
             Some(_) => Stopped::Released { confirmed: true },

@@ -1,30 +1,33 @@
-//! What each path of this node has registered, as far as that can be known.
+//! Tracks which key each of this node's paths may have registered.
 //!
-//! A nexus cannot be asked which key it has: it is tried. Each path keeps a short list of keys that it may
-//! have, most likely first; a REGISTER whose RESERVATION KEY does not match conflicts and changes nothing,
-//! which strikes that guess out.
+//! A nexus cannot be asked for its key, so the key is found by trial. Each path keeps a short list
+//! of guesses, most likely first. A REGISTER with the wrong RESERVATION KEY conflicts without
+//! changing anything, which eliminates that guess.
 //!
-//! Invariants: the guesses are made before a REGISTER leaves, so that whatever comes back, or does not,
-//! the key that the path has is among them; a path that failed is not used again before the next
-//! challenge, before its driver says that it is back, or before an owner tries it again some rounds later;
-//! a path that lost a command is shunned while another is usable, so that one that hangs holds up nothing;
-//! a path on which a change conflicted is doubted, and changes go over another one, until a REGISTER on it
-//! shows what it has.
+//! Invariants:
+//! * The guesses are updated before a REGISTER is sent, so they include the path's actual key
+//!   whatever the outcome.
+//! * A failed path is not used until the next challenge, until the driver reports it up, or until
+//!   an owner retries it a few rounds later.
+//! * A path that lost a command is avoided while another is usable, so that a hung path delays
+//!   nothing.
+//! * A path on which a change conflicted is suspect. Changes use another path until a REGISTER
+//!   reveals its key.
 
 use super::super::PathId;
 use scsi::reservation::{Answer, Key, PersistentState, Verb};
 
-/// How many keys a path may be thought to have: one for each REGISTER in a row without a definite end, and
-/// a contender gives up after as many.
+/// Maximum number of guesses per path. Each consecutive REGISTER without a definite outcome adds
+/// one, and a contender gives up after the same number.
 const GUESSES_MAX: usize = 8;
 
-/// After how many rounds an owner tries a path again that failed; twice as many after each failure in a
-/// row, but for the last [`DOUBLINGS_MAX`], so that a dead path does not fill the log.
+/// Number of rounds after which an owner retries a failed path. It doubles with each consecutive
+/// failure, at most [`DOUBLINGS_MAX`] times, so that a dead path does not flood the log.
 const RETRY_AFTER: u32 = 4;
-/// Up to 64 rounds: a path that came back is used within them.
+/// Caps the retry delay at 64 rounds, so a recovered path is used within that time.
 const DOUBLINGS_MAX: u32 = 4;
 
-/// A key that a nexus may have; none: it is not registered.
+/// A key that a nexus may have, or `None` for not registered.
 type Guess = Option<Key>;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -34,29 +37,29 @@ pub(super) struct Paths {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Path {
-    /// The driver's word.
+    /// Whether the driver reports the path as up.
     up: bool,
-    /// A command could not be sent on it.
+    /// Whether a command could not be sent on the path.
     failed: bool,
-    /// How often in a row it failed, up to [`DOUBLINGS_MAX`].
+    /// Number of consecutive failures, capped at [`DOUBLINGS_MAX`].
     failures: u32,
-    /// How many rounds of an owner are left until a failed path is tried again.
+    /// Number of defence rounds until the failed path is retried.
     retry_in: u32,
-    /// Its last command came to no definite end.
+    /// Whether the path's last command had no definite outcome.
     shunned: bool,
-    /// A change on it conflicted: its registration may be gone, although the key is seen (another path
-    /// has it too).
+    /// Whether a change on the path conflicted. Its registration may be gone even though the disk
+    /// shows the key, because another path has it too.
     doubted: bool,
-    /// It has the registration of another path: some disks keep one for an initiator port, whichever of their ports it came
-    /// through.
+    /// Whether the path shares another path's registration. Some disks keep one registration per
+    /// initiator port, regardless of the target port.
     shares: bool,
-    /// It has been told that this one is left out.
+    /// Whether the path has been reported as left out.
     left_out: bool,
-    /// The key that was sent last was among the guesses already.
+    /// Whether the last key sent was already among the guesses.
     guessed_before: bool,
-    /// What it may have registered, most likely first.
+    /// The keys that the path may have registered, most likely first.
     guesses: Vec<Guess>,
-    /// What it has certainly not registered, since its last success.
+    /// The guesses that were ruled out since the last success.
     tried: Vec<Guess>,
 }
 
@@ -88,7 +91,7 @@ impl Paths {
         (0..).map(PathId).zip(&self.list)
     }
 
-    /// A new challenge: what failed may work again.
+    /// Makes failed paths eligible again for a new challenge.
     pub(super) fn forgive(&mut self) {
         for path in &mut self.list {
             path.failed = false;
@@ -105,7 +108,7 @@ impl Paths {
         }
     }
 
-    /// A round of an owner begins: what failed some rounds ago may work again.
+    /// Advances the retry timers of failed paths at the start of a defence round.
     pub(super) fn count_down_to_retry(&mut self) {
         for path in self.list.iter_mut().filter(|path| path.failed) {
             path.retry_in = path.retry_in.saturating_sub(1);
@@ -116,8 +119,8 @@ impl Paths {
         }
     }
 
-    /// A command on this path came to no definite end, or the path is busy with an earlier one: others go
-    /// first. When all have lost one, the one that lost it last comes last.
+    /// Deprioritises a path whose command had no definite outcome, or that is busy with an earlier
+    /// one. If that applies to all paths, only the latest is avoided.
     pub(super) fn shun(&mut self, lost: PathId) {
         if let Some(path) = self.get(lost) {
             path.shunned = true;
@@ -129,8 +132,9 @@ impl Paths {
         }
     }
 
-    /// A change on this path conflicted: others go first. When changes have conflicted on all of them (a victim that had
-    /// another key by then conflicts on a path that is registered too), the one that conflicted last comes last.
+    /// Deprioritises a path on which a change conflicted. If that applies to all paths, only the
+    /// latest remains suspect. (A change also conflicts on a registered path if the victim has
+    /// changed its key.)
     fn doubt(&mut self, doubted: PathId) {
         if let Some(path) = self.get(doubted) {
             path.doubted = true;
@@ -142,8 +146,8 @@ impl Paths {
         }
     }
 
-    /// The driver's word on a path. A path that comes back may have its registration still, or be another
-    /// nexus that has none. True when something changed.
+    /// Records the path state that the driver reports, and returns whether it changed. A recovered
+    /// path may still be registered, or may be a new nexus without a registration.
     pub(super) fn set_up(&mut self, path: PathId, usable: bool) -> bool {
         let Some(path) = self.get(path) else {
             return false;
@@ -163,14 +167,14 @@ impl Paths {
         changed
     }
 
-    /// The usable paths, in order; those that are shunned come last.
+    /// Returns the usable paths in order, with avoided paths last.
     pub(super) fn usable(&self) -> Vec<PathId> {
         let mut usable: Vec<_> = self.each().filter(|(_, path)| path.is_open()).collect();
         usable.sort_by_key(|(_, path)| path.shunned);
         usable.into_iter().map(|(id, _)| id).collect()
     }
 
-    /// The usable paths but those that are shunned, unless nothing else is left.
+    /// Returns the usable paths, without avoided ones unless no others are left.
     pub(super) fn trusted(&self) -> Vec<PathId> {
         let usable = || self.each().filter(|(_, path)| path.is_open());
         let mut trusted: Vec<_> = usable().filter(|(_, path)| !path.shunned).collect();
@@ -180,7 +184,8 @@ impl Paths {
         trusted.into_iter().map(|(id, _)| id).collect()
     }
 
-    /// The best path for a read: usable and free, not shunned and registered if there is one.
+    /// Returns a usable, free path for a read, preferring one that is not avoided and is
+    /// registered.
     pub(super) fn best(&self, is_free: impl Fn(PathId) -> bool) -> Option<PathId> {
         let usable = self
             .each()
@@ -189,7 +194,7 @@ impl Paths {
         best.map(|(id, _)| id)
     }
 
-    /// Paths that are up and certainly have this key, the least doubtful first.
+    /// Returns the paths that are up and known to have `key`, most reliable first.
     pub(super) fn registered_with(&self, key: Key) -> Vec<PathId> {
         let registered = self
             .each()
@@ -199,8 +204,8 @@ impl Paths {
         registered.into_iter().map(|(id, _)| id).collect()
     }
 
-    /// Paths over which an owner with this key reads: those that certainly have it, without those that are
-    /// doubted, unless nothing else is left; where none certainly has it, those that may.
+    /// Returns the paths that an owner with `key` reads from: those known to have the key, without
+    /// suspect ones unless no others are left. Falls back to the paths that may have the key.
     pub(super) fn defending(&self, key: Key) -> Vec<PathId> {
         let mut paths = self.registered_with(key);
         if paths.is_empty() {
@@ -216,8 +221,8 @@ impl Paths {
         paths
     }
 
-    /// The best path for a change with this key: one that certainly has it, else one that may. A change
-    /// from a nexus that is not registered conflicts, and does nothing.
+    /// Returns the best path for a change with `key`: one known to have the key, or else one that
+    /// may. A change from an unregistered nexus conflicts and has no effect.
     pub(super) fn for_change(&self, key: Key, is_free: impl Fn(PathId) -> bool) -> Option<PathId> {
         let able = self
             .each()
@@ -231,7 +236,7 @@ impl Paths {
         path.is_some_and(|path| path.doubted)
     }
 
-    /// Paths that are up and perhaps lack this key.
+    /// Returns the usable paths that may lack `key`.
     pub(super) fn lacking(&self, key: Key) -> Vec<PathId> {
         let lacking = self
             .each()
@@ -240,21 +245,22 @@ impl Paths {
         lacking.map(|(id, _)| id).collect()
     }
 
-    /// The key that the path certainly has.
+    /// Returns the path's key, if it is known for certain.
     pub(super) fn registered(&self, path: PathId) -> Option<Key> {
         self.list
             .get(usize::from(path.0))
             .and_then(Path::registered)
     }
 
-    /// Every key that this node may have registered on some path.
+    /// Returns every key that this node may have registered on any path.
     pub(super) fn own_keys(&self) -> Vec<Key> {
         let guesses = self.list.iter().flat_map(|path| path.guesses.iter());
         guesses.copied().flatten().collect()
     }
 
-    /// The next RESERVATION KEY to try on this path: a guess that the state does not rule out, then
-    /// `further` keys that may be ours from another life. `None` when all have been tried.
+    /// Returns the next RESERVATION KEY to try on this path: first the guesses that the state does
+    /// not rule out, then the `further` keys, which may be from another incarnation. Returns `None`
+    /// once all have been tried.
     pub(super) fn next_existing(
         &self,
         path: PathId,
@@ -274,8 +280,8 @@ impl Paths {
             .find(|guess| !path.tried.contains(guess))
     }
 
-    /// The next key to take away from this path: one that it may have and the state does not rule out, then
-    /// one of `further`. `None` when there is none, or all have been tried.
+    /// Returns the next key to unregister from this path: first the guesses that the state does not
+    /// rule out, then the `further` keys. Returns `None` if no untried key is left.
     pub(super) fn next_to_remove(
         &self,
         path: PathId,
@@ -293,7 +299,7 @@ impl Paths {
             .find(|key| !path.tried.contains(&Some(*key)))
     }
 
-    /// The state shows that no key of this node is registered.
+    /// Records that no key of this node is registered.
     pub(super) fn none_is_registered(&mut self) {
         for path in &mut self.list {
             path.guesses = vec![None];
@@ -302,7 +308,7 @@ impl Paths {
         }
     }
 
-    /// Is it known that this path has another path's registration?
+    /// Returns whether the path is known to share another path's registration.
     pub(super) fn shares(&self, path: PathId) -> bool {
         let path = self.list.get(usize::from(path.0));
         path.is_some_and(|path| path.shares)
@@ -314,7 +320,8 @@ impl Paths {
         }
     }
 
-    /// The paths that are up and have to do without this key, each told once, until it is registered again.
+    /// Returns the paths that are up but lack `key`. Each is returned only once until it is
+    /// registered again.
     pub(super) fn newly_left_out(&mut self, key: Key) -> Vec<PathId> {
         let mut left_out = Vec::new();
         for (number, path) in (0..).map(PathId).zip(&mut self.list) {
@@ -326,14 +333,15 @@ impl Paths {
         left_out
     }
 
-    /// Everything was tried on this path, and refused: the state must have changed meanwhile.
+    /// Allows all guesses on this path again. If all were refused, the state must have changed
+    /// meanwhile.
     pub(super) fn try_again(&mut self, path: PathId) {
         if let Some(path) = self.get(path) {
             path.tried.clear();
         }
     }
 
-    /// A PREEMPT of one's own key has removed it from every path but this one.
+    /// Records that preempting this node's own key removed it from every path except `holder`.
     pub(super) fn only_registered(&mut self, holder: PathId) {
         for (number, path) in (0..).zip(&mut self.list) {
             if PathId(number) != holder {
@@ -342,14 +350,14 @@ impl Paths {
         }
     }
 
-    /// One registration stands for all paths (NVMe).
+    /// Records one registration that covers all paths (NVMe).
     pub(super) fn all_registered(&mut self, key: Key) {
         for path in &mut self.list {
             path.succeed(Some(key));
         }
     }
 
-    /// A REGISTER is about to leave: from now on the path may have the new key.
+    /// Adds the new key to the path's guesses before a REGISTER is sent.
     pub(super) fn will_send(&mut self, path: PathId, verb: &Verb) {
         let Some((existing, new)) = keys_of(verb) else {
             return;
@@ -366,7 +374,7 @@ impl Paths {
         }
     }
 
-    /// What an answer says about the path's registration.
+    /// Updates the path's guesses from a response.
     pub(super) fn learn(&mut self, id: PathId, verb: &Verb, answer: &Answer) {
         let several = self.list.len() > 1;
         let Some(path) = self.get(id) else {
@@ -376,7 +384,7 @@ impl Paths {
             path.shunned = false;
         }
         let Some((existing, new)) = keys_of(verb) else {
-            // Of an only path, the state itself tells whether its registration is gone.
+            // With a single path, the state already shows whether its registration is gone.
             if several && !verb.is_read() {
                 match answer {
                     Answer::Done(_) => path.doubted = false,
@@ -393,12 +401,13 @@ impl Paths {
         match answer {
             Answer::Done(_) => path.succeed(new),
             Answer::Conflict { .. } => {
-                // Not what this nexus has; and the new key was not registered, but may have been before.
+                // The nexus does not have `existing`. This command did not register the new key,
+                // but an earlier one may have.
                 let guessed_before = path.guessed_before;
                 path.guesses
                     .retain(|guess| *guess != existing && (*guess != new || guessed_before));
                 path.tried.push(existing);
-                // Nor does this show that it has any.
+                // The nexus may also be unregistered.
                 if guessed_before && !path.tried.contains(&None) && !path.guesses.contains(&None) {
                     path.guesses.push(None);
                 }
@@ -407,23 +416,23 @@ impl Paths {
             | Answer::Refused(_)
             | Answer::Unsupported
             | Answer::NotSent(_) => {
-                // Not performed; but it may have had that key before.
+                // Not performed, but the nexus may already have had the new key.
                 let guessed_before = path.guessed_before;
                 path.guesses.retain(|guess| *guess != new || guessed_before);
             }
-            // Either may be true, now or later.
+            // The nexus may have either key, now or later.
             Answer::OutcomeUnknown(_) => {}
         }
     }
 
-    /// Is this key among what the path may have?
+    /// Returns whether `key` is among the path's guesses.
     pub(super) fn may_have(&self, path: PathId, key: Key) -> bool {
         let path = self.list.get(usize::from(path.0));
         path.is_some_and(|path| path.guesses.contains(&Some(key)))
     }
 
-    /// The next RESERVATION KEY with which a path is given the term's key: what it may have but for that
-    /// key itself, then `further`.
+    /// Returns the next RESERVATION KEY to try when giving a path the term's key: first its other
+    /// guesses, then the `further` keys.
     pub(super) fn next_to_join(&self, path: PathId, key: Key, further: &[Key]) -> Option<Guess> {
         let path = self.list.get(usize::from(path.0))?;
         let further = further.iter().copied().map(Some);
@@ -435,7 +444,7 @@ impl Paths {
             .find(|guess| !path.tried.contains(guess))
     }
 
-    /// The path is known to have the term's key.
+    /// Records that the path has the term's key.
     pub(super) fn accept_term_key(&mut self, path: PathId, key: Key) {
         if let Some(path) = self.get(path) {
             path.succeed(Some(key));
@@ -444,17 +453,16 @@ impl Paths {
 }
 
 impl Path {
-    /// May be used at all.
     const fn is_open(&self) -> bool {
         self.up && !self.failed
     }
 
-    /// The less, the better for a change.
+    /// Returns a sort key. Lower values are better for a change.
     const fn doubts(&self) -> (bool, bool, bool) {
         (self.failed, self.doubted, self.shunned)
     }
 
-    /// It has this, for certain.
+    /// Records the path's confirmed registration.
     fn succeed(&mut self, has: Guess) {
         self.guesses = vec![has];
         self.tried.clear();
@@ -471,10 +479,11 @@ impl Path {
     }
 }
 
-/// The two keys of a REGISTER.
+/// Returns the existing and the new key of a REGISTER.
 fn keys_of(verb: &Verb) -> Option<(Guess, Guess)> {
     match verb {
-        // It says a key again, for the APTPL bit: whatever comes of it, the registration stays what it is.
+        // Re-registering the same key only sets APTPL. The registration is unchanged whatever the
+        // outcome.
         Verb::Register { existing, new, .. } if existing == new => None,
         Verb::Register { existing, new, .. } => Some((*existing, *new)),
         Verb::RegisterIgnoringExisting { new, .. } => Some((None, *new)),

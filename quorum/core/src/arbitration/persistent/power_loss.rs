@@ -1,17 +1,17 @@
-//! An owner that finds its key gone and no holder: the disk lost power, or somebody cleared it.
+//! Handles an owner that finds its key gone and no holder, after a power loss or a CLEAR.
 //!
 //! ```text
-//!  key gone, no holder --- power-on or reset attention, none of "preempted" or "released"?
-//!        | no                       | yes
-//!        v                          v
-//!     deposed        register a fresh key, RESERVE, barrier, epoch still ours, clean round: Retaken
-//!                                   |                           |
-//!                                   +-- another holds: deposed  +-- not: give back, deposed
+//!  key gone, no holder --- power-on or reset attention, and no "preempted" or "released"?
+//!        | no              | yes
+//!        v                 v
+//!     deposed    register a fresh key, RESERVE, barrier, epoch ours?, clean round: Retaken
+//!                          |                             |
+//!                          +-- another holder: deposed   +-- no: release, deposed
 //! ```
 //!
-//! Everybody else waits a whole challenge wait before taking a disk without a holder; that is what lets
-//! the owner win. Ownership ages on meanwhile, so that an owner that is too slow stops itself, and no
-//! write is let through before the clean round.
+//! The owner wins because all other nodes wait a full challenge wait before taking a disk without a
+//! holder. Its proof keeps ageing meanwhile, so an owner that is too slow stops itself. No write is
+//! allowed before the clean round.
 
 use super::super::CommandId;
 use super::super::guards::Guard;
@@ -34,7 +34,8 @@ enum Epoch {
 }
 
 impl Persistent {
-    /// The owner's key is gone.
+    /// Handles the loss of the owner's key: retakes the disk after a power loss, and otherwise
+    /// stops as deposed.
     pub(super) fn key_gone(&mut self, held: Option<Reservation>, tenure: Tenure) {
         let lost_power =
             self.attentions.reset || !self.dispatch.stands(Guard::RetakeNeedsResetAttention);
@@ -49,7 +50,7 @@ impl Persistent {
         self.register(Some(tenure));
     }
 
-    /// The fresh key is registered: reserve, before anything else.
+    /// Reserves the disk as soon as the fresh key is registered.
     pub(super) fn reserve_again(&mut self, key: Key, tenure: Tenure) {
         let retake = Retake {
             tenure,
@@ -74,7 +75,8 @@ impl Persistent {
         self.ask(path, Verb::Reserve { key, kind });
     }
 
-    /// Asks for the epoch, once, before a re-taken disk counts as ours. False when there is nothing to ask.
+    /// Requests the log's epoch once, which a retake must verify. Returns `false` if there is no
+    /// reply to wait for.
     pub(super) fn ask_epoch(&mut self) -> bool {
         let has_log = self.dispatch.config.policy.has_log;
         let Phase::Win(win) = &mut self.phase else {
@@ -111,12 +113,12 @@ impl Persistent {
             retake.epoch = Epoch::Ours;
             self.read_state();
         } else {
-            // Somebody owned the disk in between. What was just reserved is given back.
+            // Another node owned the disk in between, so release the new reservation.
             self.leave(After::Stop(Stopped::Deposed { holder: None }));
         }
     }
 
-    /// The first clean round after the power loss.
+    /// Resumes the term at the first clean round after the power loss.
     pub(super) fn retaken(
         &mut self,
         key: Key,

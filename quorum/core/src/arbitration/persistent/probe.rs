@@ -1,10 +1,10 @@
-//! Looking before anything is changed: what the disk can, who is registered, who holds.
+//! Inspects the disk's capabilities, registrations and holder before changing anything.
 //!
 //! ```text
 //!   ReadCapabilities --> ReadState --> refused | rest (held, no_preempt) | register
 //! ```
 //!
-//! Invariant: what is refused here was not changed.
+//! Invariant: a disk that is refused here has not been changed.
 
 use super::super::guards::Guard;
 use super::{
@@ -13,7 +13,7 @@ use super::{
 };
 
 impl Persistent {
-    /// Contends, from the beginning.
+    /// Starts contending from the beginning.
     pub(super) fn probe(&mut self) {
         self.errand = Errand::default();
         self.wins = 0;
@@ -38,8 +38,8 @@ impl Persistent {
             self.refuse(refused);
             return;
         }
-        // A holder with this node's own number may be this very nexus, from another life: only a
-        // REGISTER can tell, and takes nothing from anybody.
+        // A holder with this node's number may be this same nexus, from a previous incarnation.
+        // Only a REGISTER can reveal that, and it harms no other node.
         let by_other = state.reservation.is_some_and(|held| {
             held.key
                 .is_none_or(|key| self.owner_of(key) != KeyOwner::OwnNode)
@@ -49,7 +49,7 @@ impl Persistent {
             self.lost(state.reservation, None);
             return;
         }
-        // A fresh key of the holder's would end the challenge of those who have noted its last one.
+        // Changing the holder's key would defeat the challengers that have noted the old one.
         let others = state
             .registrations
             .iter()
@@ -92,7 +92,7 @@ impl Persistent {
         None
     }
 
-    /// Is the old owner preempted with PREEMPT AND ABORT?
+    /// Returns whether to use PREEMPT AND ABORT on the previous owner.
     pub(super) fn uses_abort(&self) -> bool {
         let policy = self.dispatch.config.policy;
         !policy.no_abort

@@ -1,22 +1,23 @@
-//! One fresh key on every usable path.
+//! Registers one fresh key on every usable path.
 //!
 //! ```text
-//!   pass: path 0 REGISTER(existing, K) GOOD --> path 1 REGISTER(existing, K) GOOD --> ... --> challenge
+//!   pass: path 0 REGISTER(existing, K) GOOD --> path 1 likewise --> ... --> challenge
 //!           |
-//!           +-- conflict (not what this nexus has), attention, no definite end:
-//!               read the state, take another fresh key, begin the pass again
+//!           +-- conflict (wrong existing key), attention, or no definite outcome:
+//!               read the state, take another fresh key, restart the pass
 //! ```
 //!
-//! A path that refuses, or cannot be reached, is left out: the disk is taken over the others, and the owner tries that one again
-//! later. A path on which every guess conflicts, while another has just been given the key, is asked whether it has that very key:
-//! some disks keep one registration for an initiator port, whichever of their ports it came through.
+//! A path that refuses or is unreachable is left out. The disk is taken through the other paths,
+//! and the owner retries that path later. If every guess conflicts on one path after another was
+//! given the key, the first is tested for that same key, because some disks keep one registration
+//! per initiator port, regardless of the target port.
 //!
-//! A pass that is begun again replaces the key where it was registered already, so that in the end all
-//! paths have one key, and no path was ever sent the same key twice: a REGISTER that takes effect late
-//! cannot look like a key that survived a challenge wait.
+//! A restarted pass replaces the key wherever it was already registered. All paths thus end up with
+//! one key and none is sent the same key twice, so a delayed REGISTER cannot be mistaken for a key
+//! that survived a challenge wait.
 //!
-//! Whether this nexus is registered from an earlier life is found out by trying: first "not registered",
-//! then the registered keys that carry this cluster and node.
+//! A registration from a previous incarnation is found by trial: first "not registered", then the
+//! registered keys with this cluster and node.
 
 use super::super::guards::Guard;
 use super::super::tenure::Tenure;
@@ -26,31 +27,32 @@ use super::{
     Refused, Reservation, Support, Unsent, Verb,
 };
 
-/// How many REGISTERs one challenge may send: 24 paths, each refused once, or a few paths among the
-/// leftovers of many lives.
+/// Maximum number of REGISTERs per challenge. Enough for 24 paths that each refuse once, or for a
+/// few paths with keys left over from many incarnations.
 const SENDS_MAX: usize = 48;
 
-/// How often all guesses may be refused before the nexus counts as registered by somebody else.
+/// Number of times that all guesses may be refused before the nexus is assumed to have a foreign
+/// registration.
 const EXHAUSTED_MAX: u32 = 3;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Registering {
-    /// For an owner that lost its registration in a power loss: its tenure, which ages on.
+    /// The term of an owner that lost its registration in a power loss. Its proof keeps ageing.
     pub(super) retake: Option<Tenure>,
     key: Option<Key>,
     /// Paths that do not have the key yet.
     todo: Vec<PathId>,
-    /// A key of another life that was replaced.
+    /// The replaced key of a previous incarnation.
     replaced: Option<Key>,
-    /// A nexus of this node held before anything was sent.
+    /// Whether a nexus of this node was the holder before anything was sent.
     held: bool,
     /// The keys that were sent.
     sent: Vec<Key>,
-    /// How often every guess was refused.
+    /// Number of times that all guesses were refused.
     exhausted: u32,
-    /// The pass begins when serials have come.
+    /// Whether the pass is waiting for new serials.
     needs_serials: bool,
-    /// Paths that were asked in this pass whether they share the registration of another.
+    /// The paths tested in this pass for sharing another path's registration.
     asked: Vec<PathId>,
 }
 
@@ -82,7 +84,8 @@ impl Persistent {
         self.register_after_read();
     }
 
-    /// An owner that registers again would let in what it has under way: not when another holds the disk already.
+    /// Handles a state read while registering. An owner stops if another node holds the disk,
+    /// because registering again would admit its in-flight writes.
     pub(super) fn registering_state(&mut self, state: &PersistentState) {
         let own = |key: &Key| self.key == Some(*key) || self.paths.own_keys().contains(key);
         let by_another = |held: &Reservation| held.key.is_some_and(|key| !own(&key));
@@ -101,7 +104,7 @@ impl Persistent {
             return;
         }
         let Some(key) = self.fresh_key() else {
-            // They have been asked for, and come as an input of their own.
+            // More serials have been requested and will arrive as a separate input.
             if let Phase::Registering(registering) = &mut self.phase {
                 registering.needs_serials = true;
             }
@@ -126,7 +129,7 @@ impl Persistent {
         self.register_next_path();
     }
 
-    /// A block of serials has come.
+    /// Resumes a pass that was waiting for serials.
     pub(super) fn register_with_new_serials(&mut self) {
         if let Phase::Registering(registering) = &mut self.phase
             && std::mem::take(&mut registering.needs_serials)
@@ -189,8 +192,9 @@ impl Persistent {
         self.ask(path, verb);
     }
 
-    /// Has this path the key that another one was just given? REGISTER of a key that the nexus has changes nothing, and it conflicts
-    /// where the nexus has another, or none. Asked once in a pass; false when there is nothing to ask.
+    /// Tests whether this path has the key that another path was just given. Re-registering that
+    /// key changes nothing if the nexus has it, and conflicts otherwise. Each path is tested once
+    /// per pass. Returns `false` if no test was sent.
     fn asks_whether_shared(&mut self, path: PathId) -> bool {
         let Phase::Registering(registering) = &mut self.phase else {
             return false;
@@ -208,7 +212,7 @@ impl Persistent {
         true
     }
 
-    /// The answer to that.
+    /// Handles the response to `test_shared`.
     fn has_shared(&mut self, path: PathId, answer: &Answer, sent_at: Instant) {
         let known = self.paths.shares(path);
         let shares = matches!(answer, Answer::Done(_));
@@ -223,7 +227,7 @@ impl Persistent {
                 self.dispatch.tell(Event::Registered { path, key });
                 self.next_or_all(sent_at);
             }
-            // It is tried like any other path.
+            // The path no longer shares a registration, so register it like any other.
             Some(_) | None if known => self.register_next_path(),
             Some(_) | None => self.all_refused(path),
         }
@@ -240,7 +244,7 @@ impl Persistent {
         }
     }
 
-    /// Is another path registered in this pass, or still to be?
+    /// Returns whether another path is registered or still pending in this pass.
     fn has_others(&self, path: PathId) -> bool {
         let Phase::Registering(registering) = &self.phase else {
             return false;
@@ -249,7 +253,7 @@ impl Persistent {
         registering.todo.iter().any(|todo| *todo != path) || registering.key.is_some_and(given)
     }
 
-    /// Nothing was performed on this path: the disk is taken over the others.
+    /// Skips a path on which the REGISTER was not performed, and continues with the others.
     fn go_on_without(&mut self, path: PathId, sent_at: Instant) {
         self.paths.fail(path);
         if let Phase::Registering(registering) = &mut self.phase {
@@ -258,8 +262,8 @@ impl Persistent {
         self.next_or_all(sent_at);
     }
 
-    /// The nexus has none of the keys that it may have. A REGISTER of ours may have taken effect late, so
-    /// all are tried again, a few times.
+    /// Handles a nexus on which every guess conflicted. One of our REGISTERs may have taken effect
+    /// late, so all guesses are retried a few times.
     fn all_refused(&mut self, path: PathId) {
         if self.asks_whether_shared(path) {
             return;
@@ -278,7 +282,7 @@ impl Persistent {
         }
     }
 
-    /// Nothing of this is known to last: a waiting contender tries again.
+    /// Abandons the registration. The failure may be temporary, so a waiting contender retries.
     fn give_up_registering(&mut self, why: &str) {
         if self.dispatch.config.policy.wait && self.tenure().is_none() {
             self.lost(None, None);
@@ -287,8 +291,8 @@ impl Persistent {
         }
     }
 
-    /// Registered keys that a nexus of this node may have from an earlier life, and not from this one; when foreign ones are to be
-    /// evicted, those too.
+    /// Returns the registered keys that this node's nexuses may have from previous incarnations.
+    /// Includes foreign keys if those are to be evicted.
     pub(super) fn keys_of_other_lives(&self) -> Vec<Key> {
         let Some(state) = &self.seen else {
             return Vec::new();
@@ -310,7 +314,7 @@ impl Persistent {
         .collect()
     }
 
-    /// A REGISTER came back.
+    /// Handles the response to a REGISTER.
     pub(super) fn registered(
         &mut self,
         path: PathId,
@@ -343,7 +347,7 @@ impl Persistent {
                 }
                 self.next_or_all(sent_at);
             }
-            // Not what the nexus has, or not performed: another guess, and another key.
+            // Wrong guess, or not performed: retry with another guess and a fresh key.
             Answer::Conflict { .. } | Answer::Attention(_) => self.read_state(),
             Answer::Refused(Refusal::Sense(sense))
                 if sense.key == 5 && accept_no_aptpl && !self.aptpl_refused =>
@@ -363,7 +367,8 @@ impl Persistent {
         }
     }
 
-    /// Every path has the key. The challenge wait begins now: not before the last GOOD has arrived.
+    /// Continues once every path has the key. The challenge wait starts now, after the last GOOD
+    /// has arrived.
     fn all_registered(&mut self, sent_at: Instant) {
         let Phase::Registering(registering) = &mut self.phase else {
             return;
@@ -373,7 +378,8 @@ impl Persistent {
         };
         let retake = registering.retake.take();
         let replaced = registering.replaced;
-        // A disk that forgets may have been taken by the life before through a power loss, without a wait.
+        // Without APTPL, the previous incarnation may have taken the disk after a power loss
+        // without waiting.
         let persists = !self.dispatch.config.policy.accept_no_aptpl
             || self.capabilities.aptpl_active == Support::Yes;
         self.may_hold = (registering.held && persists).then_some(key);

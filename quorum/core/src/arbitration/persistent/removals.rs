@@ -1,8 +1,8 @@
-//! What the disk has said to be removed, held against what it shows afterwards.
+//! Verifies that the keys which the disk claims to have removed are gone.
 //!
-//! A target may answer GOOD to a PREEMPT and keep the victim's key (Linux's own NVMe target did, for a while, when the holder sent it).
-//! Nobody can defend such a disk: every challenger's key survives its wait. That is not a disk that does not settle, and has
-//! to be told as what it is.
+//! A target may return GOOD for a PREEMPT and keep the victim's key, as Linux's NVMe target once
+//! did when the holder sent it. Such a disk cannot be defended, because every challenger's key
+//! survives its wait. This defect must be reported as such, and not as an unstable disk state.
 
 use scsi::reservation::{Key, PersistentState};
 
@@ -10,27 +10,29 @@ use scsi::reservation::{Key, PersistentState};
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Removals {
     keys: Vec<Key>,
-    /// The generation of that state.
+    /// The generation of the state read before the removals.
     since: u32,
-    /// How often in a row a key was kept.
+    /// Number of consecutive times that a removed key remained.
     kept: u32,
 }
 
 impl Removals {
-    /// These registrations are to be removed, which a state of this generation shows.
+    /// Starts removing the registrations found in a state of this generation.
     pub(super) const fn begin(&mut self, generation: u32) {
         self.since = generation;
     }
 
-    /// The removal of this key was answered GOOD.
+    /// Records that the removal of `key` returned GOOD.
     pub(super) fn answered(&mut self, key: Key) {
         self.keys.push(key);
     }
 
-    /// A state that was read after them: a key that is there still, and how often in a row that has been so.
+    /// Checks a state read after the removals. Returns a key that is still present, and how many
+    /// times in a row that has happened.
     ///
-    /// Each REGISTER and each PREEMPT counts the generation up: where it has moved on by more than these, the key may have been
-    /// registered again, as by a challenger with several paths.
+    /// Each REGISTER and PREEMPT increments the generation. If it has advanced by more than the
+    /// number of removals, the key may have been registered again, for example by a challenger with
+    /// several paths.
     pub(super) fn kept(&mut self, state: &PersistentState) -> Option<(Key, u32)> {
         let keys = std::mem::take(&mut self.keys);
         let moved = state.generation.wrapping_sub(self.since);
@@ -45,7 +47,7 @@ impl Removals {
     }
 }
 
-/// The cause, in words.
+/// Returns the error message for a key that the disk failed to remove.
 pub(super) fn words(key: Key) -> String {
     format!(
         "PREEMPT of key {key} is answered GOOD and the key stays: nobody can defend the disk of a target that does not remove \

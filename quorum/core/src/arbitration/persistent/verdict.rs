@@ -1,27 +1,27 @@
-//! What a state that was read says about this node. The one place where "I hold it" is defined.
+//! Interprets the disk's state for this node. This is the only definition of holding the disk.
 
 use scsi::reservation::{
     Key, NexusId, PersistentState, Registration, Reservation, ReservationType,
 };
 use std::collections::BTreeSet;
 
-/// A state, judged.
+/// What a disk state means for this node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Verdict {
-    /// This node holds, and nobody else is registered: what makes a round clean.
+    /// This node is the holder and the only registrant, which makes a round clean.
     Alone,
-    /// This node holds, and these are registered beside it.
+    /// This node is the holder, and these other registrations exist.
     Others(Vec<Registration>),
-    /// This node is registered, and nobody holds.
+    /// This node is registered, and the disk has no holder.
     NoHolder,
-    /// This node is registered, and another holds (or its own key, with another type).
+    /// This node is registered, but the reservation has another key or another type.
     OtherHolder(Reservation),
     /// This node is not registered any more.
     KeyGone(Option<Reservation>),
 }
 
-/// Judges a state for the node with this key, which holds with this type. Keys are never used twice, so
-/// a registration with the key is a nexus of this node.
+/// Evaluates a state for the node that uses this key and reservation type. Keys are never reused,
+/// so any registration with the key is a nexus of this node.
 pub(super) fn judge(state: &PersistentState, key: Key, kind: ReservationType) -> Verdict {
     if !state.has_key(key) {
         return Verdict::KeyGone(state.reservation);
@@ -41,7 +41,7 @@ pub(super) fn judge(state: &PersistentState, key: Key, kind: ReservationType) ->
     }
 }
 
-/// How many initiator ports have this key, of those that the disk names.
+/// Counts the initiator ports that the disk reports for this key.
 pub(super) fn ports_with(state: &PersistentState, key: Key) -> usize {
     let own = |registration: &&Registration| registration.key == key;
     let port = |registration: &Registration| match &registration.nexus {
@@ -52,7 +52,8 @@ pub(super) fn ports_with(state: &PersistentState, key: Key) -> usize {
     ports.collect::<BTreeSet<_>>().len()
 }
 
-/// The keys of these registrations, each once, in their order: one PREEMPT removes all that share a key.
+/// Returns the distinct keys of these registrations, in order. One PREEMPT removes all
+/// registrations with the same key.
 pub(super) fn victims(registrations: &[Registration]) -> Vec<Key> {
     let mut keys: Vec<Key> = Vec::new();
     for registration in registrations {

@@ -1,4 +1,4 @@
-//! From a take to a term: sweep, barrier, first clean round.
+//! Turns a take into a term: sweep, barrier, first clean round.
 //!
 //! ```text
 //!            +--------------------- read the state <------------------+---------+
@@ -15,18 +15,19 @@
 //! ```
 //!
 //! Invariants:
-//! * GOOD of PREEMPT or RESERVE is not "I hold it": `Held` comes with a read that shows this node holding
-//!   and nobody else, sent after the barrier.
-//! * PTPL_A was 1 at the generation of the read that makes `Held`: the last REGISTER of any nexus decides it
-//!   for the whole unit (SPC-4 5.13.5), and every REGISTER counts the generation up. A REGISTER of the key that
-//!   this nexus has switches it on again: it can bring no registration about that is not there.
-//! * The barrier is a LUN reset, which persistent reservations survive (SPC-4 5.13.5), after every take and
-//!   after registrations were removed. PREEMPT AND ABORT alone covers only the holder that it names: if that
-//!   one took the disk, plainly or when it was free, and died before its own barrier, writes of an owner
-//!   before it lie in the target still.
-//! * Where no LUN reset can be sent, PREEMPT AND ABORT is the barrier; a plain PREEMPT is given back; after
-//!   a RESERVE or a nexus found holding only the settle time stands between, the log may be read only when
-//!   it is over, and that is said. `Held` is not told by the clock then: the win is looked at once more.
+//! * GOOD from PREEMPT or RESERVE does not prove ownership. `Held` requires a read, sent after the
+//!   barrier, that shows this node as the holder and only registrant.
+//! * PTPL_A was 1 at the generation of that read. The last REGISTER from any nexus sets it for the
+//!   whole unit (SPC-4 5.13.5), and every REGISTER increments the generation. Re-registering the
+//!   nexus's current key enables it again, and cannot create a new registration.
+//! * The barrier is a LUN reset, which persistent reservations survive (SPC-4 5.13.5). It follows
+//!   every take and every removal of registrations. PREEMPT AND ABORT covers only the holder that
+//!   it names. If that holder took the disk without an abort and died before its own barrier, an
+//!   earlier owner's writes may still be queued in the target.
+//! * If no LUN reset can be sent, PREEMPT AND ABORT is the barrier, and a win by plain PREEMPT is
+//!   abandoned. After a RESERVE, or if the nexus was already the holder, only the settle time
+//!   protects the log. This is reported, and the log may be read only after that time. Even then,
+//!   `Held` is emitted only after the win has been checked again.
 
 use super::super::guards::Guard;
 use super::super::tenure::{Before, Tenure, is_stale};
@@ -41,31 +42,32 @@ use super::{
 };
 use scsi::reservation::ResetScope;
 
-/// How often a barrier is tried before it counts as one that cannot be sent.
+/// Number of attempts after which the barrier is considered impossible to send.
 const BARRIER_TRIES_MAX: u32 = 3;
-/// How often PTPL_A is switched on again before the win is given up.
+/// Maximum number of attempts to re-enable PTPL_A before the win is abandoned.
 const APTPL_TRIES_MAX: u32 = 3;
-/// How often the state is read before the win is given up: each time for registrations that came anew,
-/// a conflict or an attention. Contenders come once in a challenge wait.
+/// Maximum number of state reads before the win is abandoned. Each new registration, conflict or
+/// attention needs another read. Contenders register once per challenge wait.
 const READS_MAX: u32 = 32;
-/// How often in a row the disk may keep a key that it says to have removed before it counts as one that cannot.
+/// A disk that keeps a supposedly removed key this many times in a row is considered unable to
+/// remove keys.
 const KEPT_MAX: u32 = 3;
 
-/// How the reservation came to be this node's.
+/// How this node obtained the reservation.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum How {
     /// PREEMPT AND ABORT of the holder.
     Aborted,
     /// PREEMPT of the holder.
     Preempted,
-    /// RESERVE of a disk that nobody held.
+    /// RESERVE of a disk without a holder.
     Reserved,
-    /// Found: after a rebirth, or after a take whose answer was lost.
+    /// The node was already the holder, after a restart or a take whose response was lost.
     FoundHolding,
 }
 
 impl How {
-    /// By this take.
+    /// Classifies a take command.
     pub(super) const fn of(take: &Verb) -> Self {
         if let Verb::Preempt { abort, .. } = take {
             if *abort {
@@ -85,23 +87,25 @@ pub(super) struct Win {
     how: How,
     barrier: Barrier,
     barrier_tries: u32,
-    /// Nothing could be sent: only the settle time stands between.
+    /// Whether no barrier could be sent, so that only the settle time protects the log.
     settle_only: bool,
-    /// That time is over: there is nothing more to wait for.
+    /// Whether the settle time has already elapsed.
     settled: bool,
-    /// Being removed.
+    /// The registrations being removed.
     sweep: Vec<Registration>,
     removals: Removals,
     reads: u32,
     /// The generation at which PTPL_A is known to have been 1.
     aptpl_at: Option<u32>,
-    /// How often it was switched on again.
+    /// Number of attempts to re-enable PTPL_A.
     aptpl_tries: u32,
-    /// It was taken from an owner that had parked: nothing of that one runs any more, and nothing of any before it.
+    /// Whether the previous owner parked, which means that it and all earlier owners have stopped
+    /// their work.
     handed_over: bool,
-    /// Until when an owner before may have sent a clean round; none: until this node's own first one was answered.
+    /// The latest time at which an earlier owner may have sent a clean round. `None` means until
+    /// the response to this node's first round.
     earlier_until: Option<Instant>,
-    /// An owner that lost the reservation in a power loss.
+    /// Set if an owner is retaking the disk after a power loss.
     pub(super) retake: Option<Retake>,
 }
 
@@ -146,13 +150,13 @@ impl Win {
         self.key
     }
 
-    /// PTPL_A is read again before `Held`, whatever the generation.
+    /// Forces PTPL_A to be read again before `Held`, regardless of the generation.
     pub(super) const fn doubt_aptpl(&mut self) {
         self.aptpl_at = None;
     }
 
     pub(super) fn normalize(&mut self, now: Instant) {
-        // Nothing is decided by it.
+        // No decision depends on this time.
         self.earlier_until = self.earlier_until.map(|_| NORMAL_NOW);
         if let Some(retake) = &mut self.retake {
             retake.tenure.normalize(now);
@@ -161,7 +165,7 @@ impl Win {
 }
 
 impl Persistent {
-    /// A take was answered GOOD, or this nexus was found to hold.
+    /// Enters the win phase after a take returned GOOD or this nexus turned out to be the holder.
     pub(super) fn win(&mut self, key: Key, how: How) {
         if how == How::FoundHolding {
             self.kind = self.wanted_kind();
@@ -176,7 +180,7 @@ impl Persistent {
         }
     }
 
-    /// What the challenge that was won knows of the owner before.
+    /// Records what the challenge learnt about the previous owner.
     pub(super) fn win_after(&mut self, earlier_until: Option<Instant>, handed_over: bool) {
         if let Phase::Win(win) = &mut self.phase {
             win.earlier_until = earlier_until;
@@ -184,8 +188,8 @@ impl Persistent {
         }
     }
 
-    /// The settle time is over that was the only barrier. Before anybody hears of this win it is looked at again: whoever
-    /// registered meanwhile may have switched APTPL off since the last round.
+    /// Rechecks the win before reporting it, once the settle time that was its only barrier has
+    /// elapsed. Another node may have registered and disabled APTPL since the last round.
     pub(super) fn win_by_settling(&mut self, key: Key) {
         let earlier_until = self.succession().map(|known| known.earlier_owner_until);
         self.phase = Phase::Win(Win {
@@ -239,7 +243,8 @@ impl Persistent {
         }
     }
 
-    /// Held by this node alone. What is still due comes first, and is followed by another read.
+    /// Handles a state in which this node is the holder and only registrant. Any remaining step
+    /// runs first, followed by another read.
     fn win_alone(&mut self, sent_at: Instant, generation: u32) {
         let check = self.win_demands_aptpl();
         let barrier_first = self.dispatch.stands(Guard::BarrierBeforeHeld);
@@ -261,7 +266,7 @@ impl Persistent {
         }
     }
 
-    /// PTPL_A was read, behind the state that was read last.
+    /// Handles a PTPL_A value that was read after the last state.
     pub(super) fn win_capabilities(&mut self) {
         let generation = self.seen.as_ref().map(|seen| seen.generation);
         let active = self.capabilities.aptpl_active == Support::Yes;
@@ -296,7 +301,7 @@ impl Persistent {
         self.ask(path, verb);
     }
 
-    /// REGISTER of the key that the nexus has, for the APTPL bit.
+    /// Returns a REGISTER that keeps the nexus's current key, to set the APTPL bit.
     pub(super) fn say_again(&self, key: Key) -> Verb {
         Verb::Register {
             existing: Some(key),
@@ -322,7 +327,7 @@ impl Persistent {
         let retake = win.retake.clone();
         let (earlier_until, handed_over) = (win.earlier_until, win.handed_over);
         self.attentions = Attentions::default();
-        // Whoever is served hears of its disk only now.
+        // The client only now learns that it has the disk.
         self.fed_at = self.dispatch.now;
         let now = self.dispatch.now;
         let tenure = match retake {
@@ -381,7 +386,7 @@ impl Persistent {
             .partition(|registration: &Registration| registration.key == victim);
         win.sweep = left;
         win.removals.answered(victim);
-        // Where no reset can be sent (NVMe), the removal was an abort itself.
+        // If no reset can be sent (NVMe), the removal itself aborted the commands.
         if barrier_due && can_reset && win.barrier == Barrier::Done && !win.settled {
             win.barrier = Barrier::Due;
         }
@@ -389,7 +394,7 @@ impl Persistent {
         self.sweep_next();
     }
 
-    /// Tells of registrations that were removed.
+    /// Emits an event for each removed registration.
     pub(super) fn tell_removed(&mut self, removed: Vec<Registration>) {
         for registration in removed {
             let foreign = self.owner_of(registration.key) == KeyOwner::Foreign;
@@ -423,7 +428,7 @@ impl Persistent {
         );
     }
 
-    /// A LUN reset cannot be sent.
+    /// Falls back to another barrier when a LUN reset cannot be sent.
     fn no_reset(&mut self) {
         let nvme = self.capabilities.host_registration;
         let Phase::Win(win) = &mut self.phase else {
@@ -446,8 +451,8 @@ impl Persistent {
         self.read_behind_barrier();
     }
 
-    /// PTPL_A, where that is still to be read, spares a read of the state before it: the one that showed this
-    /// node alone stands before the barrier.
+    /// Sends the first read after the barrier. If PTPL_A is needed it is read first, which saves a
+    /// state read: the state from before the barrier supplies the generation.
     fn read_behind_barrier(&mut self) {
         if self.win_demands_aptpl() {
             self.read(Verb::ReadCapabilities);
@@ -479,7 +484,7 @@ impl Persistent {
         }
     }
 
-    // --------------------------------------------------------------- answers
+    // ------------------------------------------------------------- responses
 
     pub(super) fn win_answer(&mut self, path: PathId, verb: &Verb, answer: &Answer) {
         if let Verb::Reset { .. } = verb {
@@ -525,8 +530,8 @@ impl Persistent {
         }
     }
 
-    /// This node holds, with another type than it wants: one's own key is preempted, which changes the
-    /// type without a gap (a RESERVE of another type would conflict, SPC-4 5.13.7).
+    /// Changes the type of this node's reservation by preempting its own key, which leaves no gap.
+    /// A RESERVE of another type would conflict (SPC-4 5.13.7).
     fn retype(&mut self, path: PathId) {
         let Phase::Win(win) = &self.phase else {
             return;

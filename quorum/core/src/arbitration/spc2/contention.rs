@@ -1,19 +1,19 @@
-//! The challenge: probe, reset whoever holds, poll for a whole wait, reserve once.
+//! The challenge: probe, reset the disk if it has a holder, poll for a full wait, reserve once.
 //!
 //! ```text
-//!   TUR --- conflict ---> LUN RESET ---> drain one's own attention (TUR) --+
-//!    |                                                                    |
-//!    +----- GOOD ---------------------------------------------------------+--> wait w
-//!                                                                         ^      |
-//!       reset attention, a gap in the polling, a poll or a RESERVE        |      | TUR every d/2
-//!       without a definite end, or with an attention: the wait starts over ------------------+------+
-//!                                                                                | w is over
-//!       conflict, at any time: lost                                              v
-//!                                                                          RESERVE once: win
+//!   TUR --- conflict ---> LUN RESET ---> drain own attention (TUR) --+
+//!    |                                                               |
+//!    +----- GOOD ----------------------------------------------------+--> wait w
+//!                                                                    ^      |
+//!       reset attention, gap in the polling, or a poll or RESERVE    |      | TUR every d/2
+//!       with an attention or no definite outcome: restart the wait --+------+
+//!                                                                           | w is over
+//!       conflict, at any time: lost                                         v
+//!                                                                     RESERVE once: win
 //! ```
 //!
-//! The wait counts from the later of one's own reset and the last reset attention, so that every live owner
-//! had time to reserve again after every reset that this node could see.
+//! The wait counts from this node's reset or the last reset attention, whichever is later. Every
+//! live owner thus has time to reserve again after every reset that this node can see.
 
 use super::super::guards::Guard;
 use super::super::{Event, Refused};
@@ -21,41 +21,42 @@ use super::win::Win;
 use super::{Answer, Attention, Instant, Phase, Spc2, Support, Verb, is_reset, normal};
 use scsi::reservation::ResetScope;
 
-/// How often the wait may start over before the race counts as lost: every other node of a cluster of
-/// sixteen resets the disk once.
+/// Maximum number of waits before the race counts as lost. Allows each other node of a 16-node
+/// cluster to reset the disk once.
 const WAITS_MAX: u32 = 16;
 
-/// How often a reset without a definite end is sent before the conflict behind it counts as lost.
+/// Number of resets without a definite outcome after which a following conflict means that the race
+/// is lost.
 const UNSURE_RESETS_MAX: u32 = 3;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Contention {
     stage: Stage,
-    /// From when the wait counts.
+    /// The start of the wait.
     since: Instant,
-    /// When the last poll with a definite answer was sent.
+    /// When the last poll with a definite response was sent.
     polled_at: Instant,
     /// When the next poll is due.
     poll_at: Instant,
-    /// How often the wait has begun.
+    /// Number of times that the wait has started.
     waits: u32,
-    /// How often the reset came to no definite end.
+    /// Number of resets without a definite outcome.
     unsure_resets: u32,
-    /// A poll of this wait came to no definite end.
+    /// Whether a poll in this wait had no definite outcome.
     unsure_poll: bool,
-    /// This node has reset the disk: whoever holds it after that has answered.
+    /// Whether this node has reset the disk. Any later holder has therefore shown that it is alive.
     has_reset: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Stage {
-    /// The first TUR is out.
+    /// The first TUR is outstanding.
     First,
     Resetting,
-    /// Draining the attention of one's own reset.
+    /// Draining the attention caused by this node's reset.
     Draining,
     Waiting,
-    /// A poll is out.
+    /// A poll is outstanding.
     Polling,
     Reserving,
 }
@@ -114,7 +115,7 @@ impl Spc2 {
         self.ask(Verb::TestUnitReady);
     }
 
-    /// After a command that came to no definite end.
+    /// Retries after a command without a definite outcome.
     pub(super) fn contend_again(&mut self) {
         let Phase::Contention(contention) = &self.phase else {
             return;
@@ -223,7 +224,7 @@ impl Spc2 {
                     contention.polled_at = sent_at;
                 }
             }
-            // Perhaps the owner has reserved again; perhaps there was no reset at all.
+            // Either the owner has reserved again or the reset never happened.
             Answer::Conflict { .. } if (1..UNSURE_RESETS_MAX).contains(&unsure) => self.reset(),
             Answer::Conflict { .. } => self.lost(),
             Answer::Attention(_)
@@ -311,14 +312,15 @@ impl Spc2 {
         let Phase::Contention(contention) = &mut self.phase else {
             return;
         };
-        // In a longer gap an owner may have reserved, and another may have reset it away, unseen.
+        // During a longer gap, an owner may have reserved the disk and another node reset it,
+        // unnoticed.
         let gap = sent_at.saturating_since(contention.polled_at);
         if gap > times.defend_interval && gap_restarts {
             self.dispatch.tell(Event::Late { by: gap });
             self.begin_wait(now);
             return;
         }
-        // It may have taken the attention of a reset with it that nobody will tell of.
+        // The lost poll may have consumed a reset attention, which will not be reported again.
         if contention.unsure_poll && unsure_restarts {
             self.begin_wait(now);
             return;

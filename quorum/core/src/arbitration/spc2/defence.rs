@@ -1,49 +1,53 @@
-//! The owner's rounds: RESERVE every defend interval.
+//! The owner's rounds: one RESERVE every defend interval.
 //!
 //! ```text
-//!   every d, and at once after a re-login: RESERVE
+//!   every d, and immediately after a re-login: RESERVE
 //!        |
-//!        +-- GOOD ------------------------------> clean: proved from its send
-//!        +-- reset, power-on, nexus loss -------> RESERVE again at once; then Exposed, for nobody was kept
-//!        |                                        out since the last clean round
-//!        +-- another attention -----------------> RESERVE again at once
-//!        +-- conflict --------------------------> Exposed, deposed
-//!        +-- no definite answer ----------------> round failed; ownership ages on
+//!        +-- GOOD ---------------------------> clean: proved as of its send time
+//!        +-- reset, power-on, nexus loss ----> RESERVE again at once; then Exposed, as the
+//!        |                                     disk was unprotected since the last clean round
+//!        +-- another attention --------------> RESERVE again at once
+//!        +-- conflict -----------------------> Exposed, deposed
+//!        +-- no definite response -----------> round failed; the proof keeps ageing
 //! ```
 //!
-//! An owner that is told to give the disk back does one more round, at once, and only then sends RELEASE: a conflict has
-//! deposed it, as in every round, and one that comes to no definite end until the self-stop age stops it as lost.
+//! An owner that is asked to release the disk first runs one more round, immediately, and only then
+//! sends RELEASE. As in any round, a conflict deposes it, and it stops as having lost the disk if
+//! there is no definite outcome by the self-stop age.
 //!
-//! The settle time ends with a clean round that was sent after it, and not by itself: in the meantime a reset may have
-//! opened the disk, and an owner of before reserved it again without knowing that its term was over. It has stopped
-//! itself by the end of the settle time, unless it holds; and then the round meets a conflict.
+//! Settling completes only with a clean round sent after the settle time. During that time a reset
+//! may have cleared the reservation, and a previous owner may have reserved again, unaware that its
+//! term was over. By the end of the settle time that owner has either stopped itself or is the
+//! holder, in which case the round conflicts.
 //!
-//! Where the driver hears of resets from the kernel, the disk is reserved again at once, although the command of another on this
-//! host has met the attention: else it is open until the next round, and nobody tells.
+//! If the kernel notifies the driver of resets, the disk is reserved again immediately, even when
+//! another process on this host consumed the attention. Otherwise the disk stays unreserved until
+//! the next round, and that is not reported.
 //!
-//! A reservation that vanished while the attention was eaten by others is taken again by the same RESERVE
-//! without anybody noticing: safety rests on the settle time of whoever wins, not on seeing it.
+//! If the reservation vanished and another process consumed the attention, the regular RESERVE
+//! silently restores it. Safety depends on the winner's settle time, not on detecting the gap.
 
 use super::super::guards::Guard;
 use super::super::tenure::{Tenure, is_stale};
 use super::{After, Answer, Event, Instant, PATH, Phase, Spc2, Stopped, Verb, normal, trouble};
 
-/// How many attentions one round drains: a target queues at most about so many.
+/// Maximum number of attentions drained per round, which is about as many as a target queues.
 const ATTENTIONS_MAX: u32 = 8;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Owning {
     pub(super) tenure: Tenure,
-    /// A RESERVE is out.
+    /// Whether a RESERVE is outstanding.
     in_round: bool,
     attentions: u32,
-    /// This host stood still during the round: another follows it.
+    /// Whether another round must follow this one, for example because this host stalled during it.
     again: bool,
-    /// Something took the reservation away since the last clean round.
+    /// Whether the reservation was lost since the last clean round.
     exposed: bool,
-    /// When a command of this node met the attention of a reset: the kernel tells of that one, too.
+    /// When a command of this node got a reset attention. The kernel reports the same reset too.
     met_at: Option<Instant>,
-    /// When it was told to give the disk back, if it was: after a clean round that was sent since.
+    /// When a release was requested, if at all. The release follows a clean round sent after that
+    /// time.
     give_back: Option<Instant>,
 }
 
@@ -97,7 +101,8 @@ impl Spc2 {
         }
     }
 
-    /// This host stood still: what was proved before may not be true any more. A round that is due begins by itself.
+    /// Proves ownership again after a stall, which may have invalidated the last proof. A round
+    /// that is already due starts automatically.
     pub(super) fn prove_again(&mut self) {
         let fed_at = self.fed_at;
         let Phase::Owning(owning) = &mut self.phase else {
@@ -113,7 +118,7 @@ impl Spc2 {
         }
     }
 
-    /// A reset took the reservation away.
+    /// Records that a reset cleared the reservation.
     pub(super) fn expose(&mut self) {
         if let Phase::Owning(owning) = &mut self.phase {
             owning.exposed = true;
@@ -121,7 +126,8 @@ impl Spc2 {
         }
     }
 
-    /// Only a reset or a power loss takes the disk from its owner, and until another one reserves it, it is open.
+    /// Emits `Exposed` if the disk was unreserved. That is true for any deposed owner, since only a
+    /// reset or power loss can remove its reservation.
     pub(super) fn tell_if_it_was_open(&mut self, stopped: &Stopped) {
         let Phase::Owning(owning) = &self.phase else {
             return;
@@ -132,7 +138,7 @@ impl Spc2 {
         }
     }
 
-    /// The kernel tells of a reset, whoever's command has met its attention.
+    /// Handles a reset reported by the kernel, regardless of which process received the attention.
     pub(super) fn heard_of_reset(&mut self) {
         let now = self.dispatch.now;
         let soon = self.dispatch.config.times.defend_interval;
@@ -150,7 +156,7 @@ impl Spc2 {
         }
     }
 
-    /// The session is back: what it held is gone, and nobody was told.
+    /// Handles a re-login. The old session's reservation was dropped without notice.
     pub(super) fn defend_after_login(&mut self) {
         let at_once = self.dispatch.stands(Guard::Spc2ReservesAfterLogin);
         let may_defend = Tenure::may_defend(&self.dispatch, self.fed_at);
@@ -163,8 +169,8 @@ impl Spc2 {
         }
     }
 
-    /// Told to give the disk back. Another may have reset and reserved it since the last round, and RELEASE would not tell:
-    /// so one more round comes first.
+    /// Handles a release request. One more round comes first, because another node may have reset
+    /// and reserved the disk since the last one, and RELEASE would not reveal that.
     pub(super) fn give_back(&mut self) {
         let proves_first = self.dispatch.stands(Guard::Spc2ReleaseIsProved);
         let now = self.dispatch.now;
@@ -256,12 +262,12 @@ impl Spc2 {
             Some(since) if sent_at >= since => {
                 self.leave(After::Stop(Stopped::Released { confirmed: true }));
             }
-            // It was under way when the word came.
+            // This round was already in flight when the release was requested.
             Some(_) => self.start_round(),
         }
     }
 
-    /// The attention was met instead of the RESERVE, and is consumed.
+    /// Retries a RESERVE that only consumed an attention.
     fn reserve_again(&mut self) {
         let at_once = self.dispatch.stands(Guard::Spc2ReservesAgainAtOnce);
         let Phase::Owning(owning) = &mut self.phase else {

@@ -1,33 +1,34 @@
-//! Arbitration by SPC-2 RESERVE and LUN reset: the original's protocol.
+//! Arbitration by SPC-2 RESERVE and LUN reset, as in the Windows 2000 Cluster Service.
 //!
 //! ```text
-//!   Idle --Start--> Probing --> Contention ----------------> Win -------> Owning
-//!                     ^  |       TUR; held: LUN reset,     barrier,      RESERVE every d,
-//!                     |  |       drain, poll for w,        RESERVE       settle g, then Owner
-//!                     |  |       RESERVE once                |            |       |
-//!                     |  refused    |         |              |            |       | conflict: deposed
-//!                     |  |          |       lost             |            |       | reset: RESERVE again
-//!                  Resting <--------|--- wait +--------------+            |       v
-//!                     |             +----> Leaving (RELEASE) <--- Release-+   Stopped
-//!                     +---- Release -----> Stopped
+//! Idle --Start--> Probing --> Contention -------------> Win ----> Owning
+//!                   ^  |       TUR; held: LUN reset,  barrier,   RESERVE every d,
+//!                   |  |       drain, poll for w,     RESERVE    settle g, then Owner
+//!                   |  |       RESERVE once             |            |    |
+//!                   |  refused    |         |           |            |    | conflict: deposed
+//!                   |  |          |       lost          |            |    | reset: RESERVE again
+//!                Resting <--------|--- wait +-----------+            |    v
+//!                   |             +--> Leaving (RELEASE) <-- Release-+  Stopped
+//!                   +---- Release ---> Stopped
 //! ```
 //!
-//! One file for each part: [`contention`] challenges, [`patience`] says when again, [`win`] makes a take into a term,
-//! [`defence`] runs the rounds.
+//! [`contention`] challenges, [`backoff`] decides when to challenge again, [`win`] turns a take
+//! into a term, and [`defence`] runs the rounds.
 //!
-//! Under SPC-2 nobody can see who holds: TEST UNIT READY conflicts for everybody but the holder, and that
-//! is all. A reset takes the reservation away from whoever has it, silently where attentions are eaten, so
-//! that between a reset and the next RESERVE the disk is open.
+//! SPC-2 does not reveal the holder. The only signal is that TEST UNIT READY conflicts for every
+//! other nexus. A reset clears any reservation, silently if another process consumes the attention,
+//! so the disk is unprotected between a reset and the next RESERVE.
 //!
 //! Invariants:
-//! * A disk that answers GOOD is not free: it may be in the window of another's reset. It is probed for a
-//!   whole challenge wait before RESERVE.
-//! * RESERVE is sent once for each wait: an attention starts the wait over, a conflict loses.
+//! * A GOOD response does not prove that the disk is free, because another node may just have reset
+//!   it. The disk is probed for a full challenge wait before RESERVE.
+//! * RESERVE is sent once per wait. An attention restarts the wait, and a conflict loses the race.
 //! * After a win this node defends for the settle time and starts nothing.
-//! * An owner gives back only what a RESERVE, sent after it was told to, has shown to be its own: RELEASE by another than
-//!   the holder is GOOD too, and does nothing, so that it proves nothing.
+//! * An owner releases the disk only after a RESERVE, sent after the release request, has proved
+//!   its ownership. RELEASE proves nothing, because it also returns GOOD, with no effect, for a
+//!   nexus that is not the holder.
 //!
-//! What it never does: a reset wider than the LUN, a write, a RESERVE after a conflict.
+//! The machine never sends a reset wider than the LUN, a write, or a RESERVE after a conflict.
 
 mod contention;
 mod defence;
@@ -49,28 +50,28 @@ use win::Win;
 
 /// An SPC-2 reservation belongs to one nexus.
 const PATH: PathId = PathId(0);
-/// How many commands in a row may come to no definite end before a contender gives up: a target may need
-/// seconds to recover from a reset, and is asked every half defend interval.
+/// Number of consecutive commands without a definite outcome after which a contender gives up. A
+/// target may need seconds to recover from a reset, and is retried every half defend interval.
 const STUMBLES_MAX: u32 = 32;
-/// How often RELEASE is repeated for attentions.
+/// Maximum number of RELEASE attempts while the disk returns attentions.
 const RELEASES_MAX: u32 = 8;
 
-/// The machine.
+/// The arbitration machine for SPC-2 reservations.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Spc2 {
     dispatch: Dispatch,
     capabilities: Capabilities,
     phase: Phase,
-    /// The one command that is out.
+    /// The outstanding command and its retry state.
     errand: Errand,
-    /// When whoever is served last said that it is alive.
+    /// When the client last reported that it is alive.
     fed_at: Instant,
     described: bool,
-    /// Told to stop, and waits for the command that is out.
+    /// Whether a stop request is waiting for the outstanding command.
     leave_asked: bool,
-    /// A RESERVE was sent whose effect is not ruled out.
+    /// Whether a RESERVE was sent that may be in effect.
     may_hold: bool,
-    /// The driver's word.
+    /// Whether the driver reports the path as up.
     path_is_up: bool,
     patience: Patience,
 }
@@ -95,7 +96,8 @@ enum After {
 }
 
 impl After {
-    /// Told to stop meanwhile: a contender contends no more. Whoever owned the disk, or was refused, ends as it would have.
+    /// Handles a stop request while leaving. A contender withdraws. For a former owner or a refused
+    /// node the outcome is unchanged.
     fn is_told_to_stop(&mut self) {
         if matches!(self, Self::Rest(_) | Self::Stop(Stopped::NotTaken { .. })) {
             *self = Self::Stop(Stopped::Withdrawn);
@@ -307,7 +309,8 @@ impl Spc2 {
                 self.probe_state();
             }
             Answer::Done(Reply::State(state)) => self.probed(state),
-            // PERSISTENT RESERVE IN conflicts under an SPC-2 reservation: the protocol is ours.
+            // PERSISTENT RESERVE IN conflicts under an SPC-2 reservation, so the disk uses our
+            // protocol.
             Answer::Conflict { .. } | Answer::Unsupported if *verb == Verb::ReadCapabilities => {
                 self.probe_state();
             }
@@ -347,7 +350,7 @@ impl Spc2 {
         }
     }
 
-    // --------------------------------------------------------------- answers
+    // ------------------------------------------------------------- responses
 
     fn on_answer(&mut self, id: CommandId, sent_at: Instant, exchange: Exchange) {
         let Some(sent) = self.dispatch.take_back(id) else {
@@ -397,7 +400,7 @@ impl Spc2 {
         }
     }
 
-    /// What an answer says about one's own reservation.
+    /// Clears `may_hold` if the response shows that this node has no reservation.
     fn learn(&mut self, verb: &Verb, answer: &Answer) {
         let gone = matches!(answer, Answer::Conflict { .. });
         let released = matches!(verb, Verb::Spc2Release) && matches!(answer, Answer::Done(_));
@@ -406,7 +409,7 @@ impl Spc2 {
         }
     }
 
-    // --------------------------------------------------------------- errands
+    // --------------------------------------------------- sequential commands
 
     fn ask(&mut self, verb: Verb) {
         self.errand.retry_at = None;
@@ -449,10 +452,10 @@ impl Spc2 {
         }
     }
 
-    // ------------------------------------------------------------------ ends
+    // -------------------------------------------------------------- stopping
 
-    /// The race was lost. A loser starts over after one wait, in the nodes' order; and one whose reset a living owner has
-    /// answered much later.
+    /// Handles a lost race. Losers retry after one challenge wait, in node order. If a live owner
+    /// defended against this node's reset, the node backs off much longer.
     fn lost(&mut self) {
         let config = &self.dispatch.config;
         let (since, answered) = match &self.phase {
@@ -485,7 +488,7 @@ impl Spc2 {
         self.leave(After::Stop(Stopped::Refused(refused)));
     }
 
-    /// Gives back what may be held, and goes on with `after`.
+    /// Releases any reservation that this node may hold, and continues with `after`.
     fn leave(&mut self, after: After) {
         self.leave_asked = false;
         self.errand = Errand::default();
@@ -535,7 +538,8 @@ impl Spc2 {
         self.dispatch.tell(Event::Stopped(stopped));
     }
 
-    /// Sending the mark was the point of no return: the reservation stays until it is reset away.
+    /// Stops as parked. Sending the mark was the point of no return, and the reservation stays
+    /// until a reset clears it.
     fn park(&mut self) {
         if !matches!(self.phase, Phase::Stopped(_)) {
             self.stop(Stopped::Parked);
@@ -570,7 +574,7 @@ impl Spc2 {
     }
 }
 
-/// Did this attention take the reservation away?
+/// Returns whether this attention means that the reservation was cleared.
 fn is_reset(attention: Attention) -> bool {
     match attention.kind() {
         AttentionKind::PowerOn | AttentionKind::Reset | AttentionKind::NexusLoss => true,

@@ -1,24 +1,26 @@
-//! When a contender may challenge again that a living owner has answered.
+//! The back-off of a contender after a live owner has defended against its challenge.
 //!
-//! A challenge is a reset, and a reset opens the disk to everybody until its owner has reserved it again. So one healthy node that
-//! waits would keep it open for a good part of the time. After each answer in a row it leaves the disk alone for longer:
+//! A challenge is a reset, which leaves the disk unprotected until the owner reserves it again.
+//! Without a back-off, one healthy waiting node would keep the disk unprotected much of the time.
+//! The delay grows with each consecutive failed challenge:
 //!
 //! ```text
-//!   reset, answered -- 4w -- reset, answered -- 8w -- reset, answered -- 16w -- reset, answered -- 16w -- ...
+//!   reset -- 4w -- reset -- 8w -- reset -- 16w -- reset -- 16w -- ...
 //! ```
 //!
-//! Meanwhile it looks once in a wait, which disturbs nobody: a disk that is free, because it was given back or because the dead
-//! owner's session has ended, is taken as fast as ever. An owner that died and whose reservation stays is challenged when the
-//! time has come: [`Times::longest_patience`] at the latest.
+//! Meanwhile the contender probes once per challenge wait, which is harmless. A disk that becomes
+//! free, because it was released or the dead owner's session ended, is therefore taken as fast as
+//! usual. A dead owner whose reservation remains is challenged when the back-off expires, after at
+//! most [`Times::longest_patience`].
 
 use super::{After, Instant, Phase, Spc2, normal};
 use crate::times::Times;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Patience {
-    /// The disk is not reset before.
+    /// The earliest time of the next reset.
     pub(super) until: Instant,
-    /// How often in a row a living owner has answered, as far as that counts.
+    /// Number of consecutive challenges that a live owner defeated, up to a cap.
     answers: u32,
 }
 
@@ -29,19 +31,19 @@ impl Patience {
     }
 
     pub(super) fn normalize(&mut self, now: Instant) {
-        // What is over is over.
+        // All expired deadlines are equivalent.
         self.until = normal(self.until.max(now), now);
     }
 }
 
 impl Spc2 {
-    /// Somebody holds the disk still, and it is too early to challenge.
+    /// Keeps resting, because the disk is still held and it is too early to challenge.
     pub(super) fn rest_on(&mut self) {
         let next = self.dispatch.now + self.dispatch.config.times.challenge_wait;
         self.leave(After::Rest(next.min(self.patience.until)));
     }
 
-    /// The holder says that it holds no more than the reservation: there is nobody to be patient with.
+    /// Cancels the back-off, because the holder has handed over and has only its reservation left.
     pub(super) fn handed_over(&mut self) {
         self.patience = Patience::default();
         if let Phase::Resting { until } = &mut self.phase {

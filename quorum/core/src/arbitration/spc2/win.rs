@@ -1,20 +1,22 @@
-//! From a RESERVE that was answered GOOD to a term: barrier, first clean round.
+//! Turns a successful RESERVE into a term: barrier, first clean round.
 //!
-//! RESERVE orders nothing: a write that the old owner sent in the window of the reset may lie in the target
-//! still. CLEAR TASK SET throws it away and leaves the reservation. Where that cannot be sent, only the
-//! settle time stands between, the log may be read only when it is over, and that is said: nobody promises
-//! how long a target keeps what it has accepted.
+//! RESERVE does not order commands, so a write that the previous owner sent after the reset may
+//! still be queued in the target. CLEAR TASK SET discards it and keeps the reservation. If that
+//! command cannot be sent, only the settle time protects the log, which may be read only
+//! afterwards. This is reported, because nothing limits how long a target keeps an accepted
+//! command.
 //!
-//! A win is as old as the RESERVE that was answered GOOD: one that comes to no end within the self-stop age is lost, for
-//! another node may have challenged, taken and owned the disk meanwhile, and the next reset would let a late RESERVE in
-//! without any wait.
+//! A win dates from its successful RESERVE, and is lost unless it completes within the self-stop
+//! age. By then another node may have challenged and become the owner, and the next reset would
+//! admit a late RESERVE without any wait.
 //!
-//! So may one that has just had no definite answer, and then meets the attention of a reset: its reservation may have gone
-//! long before that, and whoever had waited already took the disk at once. It is that one's to defend.
+//! A win is also lost if a command without a definite outcome is followed by a reset attention. The
+//! reservation may have been cleared much earlier, and a node that had finished its wait may have
+//! taken the disk immediately. The disk is then that node's to defend.
 //!
-//! A reset between the barrier and the first clean round opens the disk again: it is reserved, and the barrier comes
-//! once more. So it does after a command that came to no definite end, for that may have taken the attention of a reset
-//! with it.
+//! A reset between the barrier and the first clean round clears the reservation, so both RESERVE
+//! and the barrier are repeated. The same applies after a command without a definite outcome, which
+//! may have consumed a reset attention.
 
 use super::super::guards::Guard;
 use super::super::tenure::{Before, Tenure, is_stale};
@@ -22,19 +24,19 @@ use super::super::{BarrierKind, Event};
 use super::defence::Owning;
 use super::{Answer, Errand, Instant, Phase, Spc2, Support, Verb, is_reset, normal};
 
-/// How often the barrier is tried before it counts as one that cannot be sent.
+/// Number of attempts after which the barrier is considered impossible to send.
 const BARRIER_TRIES_MAX: u32 = 3;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Win {
-    /// What came of the barrier.
+    /// The kind of barrier achieved, if any yet.
     barrier: Option<BarrierKind>,
     tries: u32,
-    /// A reset has opened the disk: it is reserved again before anything else.
+    /// Whether a reset may have cleared the reservation, so that RESERVE must come next.
     reopened: bool,
-    /// The last command came to no definite end.
+    /// Whether the last command had no definite outcome.
     is_unsure: bool,
-    /// When the last RESERVE was sent that was answered GOOD.
+    /// The send time of the last successful RESERVE.
     reserved_at: Instant,
 }
 
@@ -55,7 +57,7 @@ impl Win {
 }
 
 impl Spc2 {
-    /// The next step of the win.
+    /// Performs the next step of the win.
     pub(super) fn win_next(&mut self) {
         let barrier_first = self.dispatch.stands(Guard::BarrierBeforeHeld);
         let can_clear = self.capabilities.clear_task_set != Support::No;
@@ -90,9 +92,9 @@ impl Spc2 {
         let Phase::Win(win) = &mut self.phase else {
             return;
         };
-        // It may have taken the attention of a reset with it, of which nobody will tell any more.
-        // A reset by a challenger: this node holds, and defends. What was accepted while the disk was open must be
-        // thrown away too.
+        // A command with an unknown outcome may have consumed a reset attention, which will not be
+        // reported again. After a challenger's reset this node defends the disk, and must also
+        // discard the commands that were accepted while it was unreserved.
         let opened = match answer {
             Answer::OutcomeUnknown(_) => true,
             Answer::Attention(attention) => is_reset(*attention),
@@ -138,7 +140,7 @@ impl Spc2 {
         }
     }
 
-    /// Repeats the step at once: an attention was met, and is consumed.
+    /// Retries the step immediately, after it consumed an attention.
     fn stumble_now(&mut self) {
         self.errand.stumbles += 1;
         if self.errand.stumbles < super::STUMBLES_MAX {
@@ -181,7 +183,7 @@ impl Spc2 {
             Before::MayStillRun
         };
         let now = self.dispatch.now;
-        // Whoever is served hears of its disk only now.
+        // The client only now learns that it has the disk.
         self.fed_at = now;
         let tenure = Tenure::begin(&mut self.dispatch, None, sent_at, now, before);
         self.errand = Errand::default();

@@ -1,7 +1,8 @@
-//! When a slot starts an arbiter, and what the end of one means. Each term has an arbiter of its own.
+//! Decides when a slot starts an arbiter, and handles the arbiter's exit. Each term has its own
+//! arbiter.
 //!
 //! ```text
-//!   resting ──wanted, and due──► Start ──► running ──Stopped──► ending ──gone──► resting
+//!   idle ──wanted and due──► Start ──► running ──Stopped──► stopping ──exited──► idle
 //! ```
 
 use super::io::{ArbiterOrder, Ended};
@@ -10,94 +11,96 @@ use crate::arbitration::{Event, Stopped};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// How soon a start that failed is tried again: the last command of the term before may still be under way.
+/// Delay before a failed start is retried. The previous term's last command may still be in flight.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// How soon after a refusal: only people change its cause.
+/// Retry delay after a refusal, whose cause only an operator can fix.
 const AFTER_REFUSAL: Duration = Duration::from_secs(5);
 
-/// What a driver does with the arbiter of a slot, in this order.
+/// An action for the driver to perform on a slot's arbiter. Steps are carried out in sequence.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Step {
-    /// Open the disk and start an arbiter. If that fails: [`Contention::has_not_started`].
+    /// Open the disk and start an arbiter. On failure, call [`Contention::has_not_started`].
     Start {
-        /// It only stands in line.
+        /// Whether the arbiter only registers, without taking the disk.
         in_line: bool,
-        /// It takes nothing without a permit.
+        /// Whether the arbiter needs a permit to take the disk.
         asks_first: bool,
     },
-    /// It stands in line no more.
+    /// Allow an arbiter that has only registered to take the disk.
     MayTake,
-    /// It may take the disk for which it is ready.
+    /// Permit the arbiter to take the disk now that it is ready.
     Permit,
-    /// It ends, and gives the disk back.
+    /// Stop the arbiter and release the disk.
     Release,
-    /// It ends, and stays the holder.
+    /// Stop the arbiter but keep the reservation.
     Park,
-    /// It looks for the mark of a hand-over.
+    /// Make the arbiter check for a hand-over mark.
     LookForMark,
-    /// Report this to the custody.
+    /// Report this transition to the quorum disk manager.
     Report(Turn),
 }
 
-/// A turn in the life of a slot, which the driver reports with what its arbiter knows.
+/// A state transition of a slot. The driver reports it together with details from the arbiter.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Turn {
-    /// [`News::Held`](super::News::Held).
+    /// Reported as [`News::Held`](super::News::Held).
     Held,
-    /// [`News::Owner`](super::News::Owner).
+    /// Reported as [`News::Owner`](super::News::Owner).
     Owner,
-    /// [`News::Ended`](super::News::Ended).
+    /// Reported as [`News::Ended`](super::News::Ended).
     Ended(Ended),
-    /// [`News::CannotContend`](super::News::CannotContend).
+    /// Reported as [`News::CannotContend`](super::News::CannotContend).
     CannotContend(String),
 }
 
-/// The arbiters of one slot, one after the other.
+/// Manages the successive arbiters of one slot.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Contention {
     wanted: bool,
-    /// It only stands in line: how that ends is nobody's news.
+    /// Whether the arbiter only registers, in which case its exit is not reported.
     in_line: bool,
-    /// The present arbiter has reported a hold, so its end is news even if the node only stands in line by now.
+    /// Whether the current arbiter has reported holding the disk. If so, its exit is reported even
+    /// if `register_only` has been set since.
     has_held: bool,
     asks_first: bool,
     leaves: bool,
     runs: bool,
     was_refused: bool,
-    /// The last arbiter stopped with commands under way, so the next one waits even when the node asks for it.
+    /// Whether the last arbiter stopped with commands in flight. If so, the next one is delayed
+    /// even if the node asks for it.
     must_rest: bool,
-    /// The next arbiter starts then, unless the node asks for one before.
+    /// When the next arbiter starts, unless the node asks for one earlier.
     rests_until: Instant,
     steps: VecDeque<Step>,
 }
 
 impl Contention {
-    /// What is to be done next; none when all is.
+    /// Returns the next step, or `None` if there are no more.
     pub fn poll_step(&mut self) -> Option<Step> {
         self.steps.pop_front()
     }
 
-    /// When [`Self::tick`] is due.
+    /// Returns when [`Self::tick`] is due.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
         (self.wanted && !self.runs).then_some(self.rests_until)
     }
 
-    /// Does the node want the disk, or a place in line?
+    /// Returns whether the node wants to take the disk or to register with it.
     #[must_use]
     pub const fn is_wanted(&self) -> bool {
         self.wanted
     }
 
-    /// The slot was left, and its last arbiter is gone.
+    /// Returns whether the slot was closed and its last arbiter has exited.
     #[must_use]
     pub const fn is_over(&self) -> bool {
         self.leaves && !self.runs
     }
 
-    /// The custody has an order.
+    /// Handles an order from the quorum disk manager.
     pub fn order(&mut self, order: ArbiterOrder) {
         let step = match order {
             ArbiterOrder::AskFirst => return self.asks_first = true,
@@ -129,7 +132,7 @@ impl Contention {
         }
     }
 
-    /// Time has passed.
+    /// Starts an arbiter if one is due.
     pub fn tick(&mut self, now: Instant) {
         if self.next_deadline().is_some_and(|due| now >= due) {
             self.start();
@@ -146,7 +149,8 @@ impl Contention {
         }
     }
 
-    /// The disk could not be opened, or an earlier arbiter still has the way to it.
+    /// Handles a failed start: the disk could not be opened, or an earlier arbiter still uses the
+    /// path to it.
     pub fn has_not_started(&mut self, now: Instant, why: String) {
         self.is_gone(now);
         if !self.in_line {
@@ -154,7 +158,7 @@ impl Contention {
         }
     }
 
-    /// The arbiter has an event.
+    /// Handles an event from the arbiter.
     pub fn hear(&mut self, event: &Event) {
         if matches!(event, Event::Held { .. } | Event::Retaken { .. }) {
             (self.in_line, self.has_held) = (false, true);
@@ -170,7 +174,7 @@ impl Contention {
         }
     }
 
-    /// The arbiter has stopped, and has reported all its events.
+    /// Records that the arbiter has stopped and has reported all its events.
     pub fn is_gone(&mut self, now: Instant) {
         self.runs = false;
         self.rests_until = now

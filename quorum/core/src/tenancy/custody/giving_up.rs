@@ -1,10 +1,13 @@
-//! A majority of the disks is lost, and this node has agreed to a recovery. The lost disks may come back, so it takes none of them.
+//! Gives up the quorum disks after a majority of them is lost and this node has agreed to a
+//! recovery. The lost disks may come back, so the node must not take any of them.
 //!
-//! The driver keeps a note of that: the last recovery that this node or the asking one knew. A later recovery makes the note void,
-//! but does not remove it, because the copy reaches its file later and may fall back to an older one. A service that starts with a
-//! copy from before the recovery is bound again.
+//! The driver persists the agreement as a *note*, which holds the time of the last recovery known
+//! to this node or to the requesting node. A later recovery voids the note but does not remove it,
+//! because the replica is written to its file later and may fall back to an older version. If a
+//! service starts with a replica from before the recovery, the note applies again.
 //!
-//! The note is removed only when the recovery is abandoned: by an operator, or because the old disks have an owner again.
+//! The note is removed only when the recovery is abandoned, either by an operator or because the
+//! old disks have an owner again.
 
 use super::guards::Guard;
 use super::{Custody, Output};
@@ -13,15 +16,15 @@ use crate::membership::Role;
 use crate::node::{DiskOrder, Node, Now};
 use std::time::Duration;
 
-/// All nodes agree within this time, or the recovery does not begin.
+/// Timeout for all nodes to agree. If it expires, the recovery does not begin.
 pub const AGREEMENT_MAX: Duration = Duration::from_secs(5);
 
-/// What a node is bound by.
+/// A node's commitment not to take its old disks.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct GivenUp {
-    /// The note: the time of the last recovery before this one.
+    /// The note's content: the time of the previous recovery, in milliseconds.
     recovered_ms: u64,
-    /// When it agreed, or when its service started with the note.
+    /// When the node agreed, or when its service started with the note.
     since: Option<Instant>,
 }
 
@@ -35,16 +38,18 @@ impl GivenUp {
 }
 
 impl Custody {
-    /// From now on this node takes none of its disks, even if a majority comes back. The driver makes the returned note durable
-    /// before it reports that, and passes it to each later [`Start`](super::Start).
+    /// Stops this node from taking any of its disks, even if a majority comes back. The driver must
+    /// persist the returned note before it reports the agreement, and pass the note to every later
+    /// [`Start`](super::Start).
     ///
-    /// `asked_after` is [`Self::last_recovery`] of the node that asks. Returns `None`, and changes nothing, while the cluster has an
-    /// owner.
+    /// `asked_after` is the requesting node's [`Self::last_recovery`]. Returns `None` and changes
+    /// nothing while the cluster has an owner.
     pub fn give_disks_up(&mut self, node: &mut Node, now: Now, asked_after: u64) -> Option<u64> {
         if Self::knows_an_owner(node, now) {
             return None;
         }
-        // A copy that has missed an earlier recovery must not take that one for this one when it catches up.
+        // A replica that has missed an earlier recovery must not mistake it for the current
+        // recovery when catching up.
         let mut recovered_ms = Self::last_recovery(node);
         if self.orders.guards.stands(Guard::NoteCountsFromTheAsker) {
             recovered_ms = recovered_ms.max(asked_after);
@@ -59,19 +64,19 @@ impl Custody {
         Some(recovered_ms)
     }
 
-    /// The time of the last recovery in this node's copy; zero if there was none.
+    /// Returns the time of the last recovery in this node's replica, or zero if there was none.
     #[must_use]
     pub const fn last_recovery(node: &Node) -> u64 {
         node.views().cluster.disk_since.recovered_ms
     }
 
-    /// Does this node wait for a recovery?
+    /// Returns whether this node is waiting for a recovery.
     #[must_use]
     pub const fn has_given_disks_up(&self) -> bool {
         self.given_up.is_some()
     }
 
-    /// The recovery is abandoned, and the old disks count again.
+    /// Abandons the recovery, so that the old disks are used again.
     pub fn abandon_recovery(&mut self, node: &mut Node, now: Now) {
         if self.has_given_disks_up() {
             self.orders.push(Output::RemoveNote);
@@ -79,13 +84,13 @@ impl Custody {
         }
     }
 
-    /// Is this node the owner, or does it have a lease of one?
+    /// Returns whether this node is the owner or has a lease from an owner.
     #[must_use]
     pub fn knows_an_owner(node: &Node, now: Now) -> bool {
         matches!(node.role(now.at), Role::Owner { .. } | Role::Member { .. })
     }
 
-    /// Is the recovery done, or has it come to nothing?
+    /// Resumes using the disks if the recovery has completed or was abandoned.
     pub(super) fn follow_recovery(&mut self, node: &mut Node, now: Now) {
         let Some(given_up) = &mut self.given_up else {
             return;
@@ -97,7 +102,8 @@ impl Custody {
             }
             return self.take_disks_again(node, now);
         }
-        // An owner may still lose its disks and agree, as long as the nodes are being asked. Its lease must be from after that.
+        // While the nodes are being asked, an owner may still lose its disks and agree. Only a
+        // lease granted after that period counts.
         let is_decided = now.at >= since + AGREEMENT_MAX + node.times().lease * 2
             || !self.orders.guards.stands(Guard::NoteOutlastsTheAgreement);
         let has_old_owner =

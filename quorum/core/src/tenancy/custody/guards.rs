@@ -1,15 +1,16 @@
-//! The rules of a set of quorum disks, each by name. `quorum/sim/tests/cluster_guards.rs` names a world for each that ends differently without it.
+//! The named guards for a set of quorum disks. For each guard, `quorum/sim/tests/cluster_guards.rs`
+//! has a simulation whose outcome changes without it.
 
 crate::guards::guards! {
     /// An owner's proof is the oldest one of a majority, not the newest one of any disk.
     ProofOfAMajority,
-    /// A challenger takes nothing before it can have a majority.
+    /// A challenger takes no disk until it can get a majority.
     LooksBeforeTaking,
-    /// A challenger also takes the disk whose log would count, if that has no vote itself.
+    /// A challenger also takes the disk whose log would be adopted, if that disk has no vote.
     LeadingDiskIsTaken,
-    /// A node that holds too few disks gives them back.
+    /// A node that holds too few disks releases them.
     GivesBack,
-    /// The owner takes every further disk that nobody defends.
+    /// The owner takes every other disk that is not defended.
     OwnerTakesAll,
     /// A new epoch is above every claim that was read.
     EpochIsAboveClaims,
@@ -17,28 +18,31 @@ crate::guards::guards! {
     ClaimComesFirst,
     /// A new owner adopts the log with the highest epoch, not the longest one.
     HighestLogCounts,
-    /// A node's copy takes nothing of the adopted log before the new epoch is durable.
+    /// A node's replica applies nothing from the adopted log until the new epoch is durable.
     CopyWaitsForTheEpoch,
-    /// A record is done when a majority has it.
+    /// A record is committed once a majority has it.
     DoneOnAMajority,
     /// A disk that joins gets the whole state before any record.
     JoinerGetsAll,
-    /// A new owner counts earlier leases from the latest moment of its disks.
+    /// A new owner counts earlier leases from the latest of the times that its disks give.
     LatestDiskCountsLeases,
-    /// During a change both sets need a majority.
+    /// While the set changes, both the old and the new set need a majority.
     BothSetsCount,
     /// A disk with an empty log has no vote.
     EmptyLogsHaveNoVote,
-    /// A node that only looks believes what a majority has, not what one disk has.
+    /// A node that only reads the logs trusts a majority of the disks, never a single disk.
     LooksNeedAMajority,
-    /// The disk of a node that is paused or leaves gives its vote to another one.
+    /// The disk hosted by a paused or leaving node passes its vote to another disk.
     DecisionMovesFirst,
-    /// From three machines on, three hosted disks vote.
+    /// With three or more machines, three hosted disks vote.
     ThreeMachinesVote,
-    /// A node that has agreed to a recovery keeps its note when it hears of the recovery.
+    /// A node that has agreed to a recovery keeps its note when it learns that the recovery has
+    /// happened.
     NoteOutlastsTheRecovery,
-    /// It does not take an owner for the end of the recovery while other nodes may still agree.
+    /// While other nodes may still agree to a recovery, seeing an owner does not make a node
+    /// abandon it.
     NoteOutlastsTheAgreement,
-    /// Nor does it take an earlier recovery, which its copy had missed, for this one.
+    /// A node does not mistake an earlier recovery, which its replica had missed, for the current
+    /// one.
     NoteCountsFromTheAsker,
 }

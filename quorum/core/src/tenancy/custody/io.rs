@@ -1,4 +1,4 @@
-//! What goes between the custody and the slots of its driver.
+//! Messages between the quorum disk manager and its driver's slots.
 
 use super::super::disks::is_missing_in;
 use crate::Instant;
@@ -9,48 +9,52 @@ use crate::node;
 use crate::update::{Bytes, Record};
 use crate::views::DiskPlace;
 
-/// One disk in a driver's hands. A number is never given twice in the life of a service.
+/// Identifies one disk that a driver handles. Numbers are never reused while a service runs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Slot(pub u64);
 
 impl Slot {
-    /// The disk that the machine's files name. The driver makes this slot when its service starts.
+    /// The disk named in the machine's local files. The driver creates this slot when the service
+    /// starts.
     pub const FIRST: Self = Self(0);
 }
 
-/// What a driver does, in this order.
+/// An action for the driver. Outputs are carried out in sequence.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Output {
-    /// What the node wants of anything but its disks. Its orders for those pass through as well, and need nothing more.
+    /// An output of the node. The node's disk orders also pass through here, but need no further
+    /// action.
     Node(node::Output),
-    /// Look for this disk, make it this slot if it is there, and report [`News::Found`].
+    /// Search for the disk, attach it to this slot if it exists, and report [`News::Found`].
     Find(Slot, DiskPlace),
-    /// Make this slot of the disk that the machine's files name.
+    /// Attach the disk named in the machine's local files to this slot.
     AtSeat(Slot),
-    /// For the slot's [`Contention`](super::Contention).
+    /// An order for the slot's [`Contention`](super::Contention).
     Arbiter(Slot, ArbiterOrder),
     /// Claim the slot's log, if the disk is held.
     Claim(Slot, Box<LogClaim>),
-    /// For the slot's [`TermLog`](super::TermLog), behind all that it was given before.
+    /// A job for the slot's [`TermLog`](super::TermLog), queued after all earlier jobs.
     Log(Slot, LogJob),
     /// Read the slot's log without a claim, and report [`News::Seen`].
     Look(Slot),
-    /// The single quorum disk is this one from now on.
+    /// Use this disk as the single quorum disk from now on.
     Uses(Slot, DiskPlace),
-    /// From now on the service begins at that disk when it starts.
+    /// Persist the current disk as the one that the service opens at startup.
     KeepSeat,
-    /// What had changed without the quorum disk is on it now.
+    /// The changes that were made without the quorum disk have now been written to it.
     HasReturned,
-    /// These are the disks of the set that this machine has found. Its service begins at one of them when it starts.
+    /// The disks of the set that this machine has found. The service opens one of them first at
+    /// startup.
     Voters(Vec<(Slot, DiskPlace)>),
-    /// Remove the note of [`Custody::give_disks_up`](super::Custody::give_disks_up). One that stays ends again after the next start.
+    /// Remove the note of [`Custody::give_disks_up`](super::Custody::give_disks_up). If the note
+    /// survives, it is cancelled again after the next start.
     RemoveNote,
-    /// For people.
+    /// A report for the operator.
     Report(Report),
 }
 
-/// What the custody wants of a disk's reservation.
+/// An order from the quorum disk manager about a disk's reservation.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum ArbiterOrder {
@@ -58,44 +62,46 @@ pub enum ArbiterOrder {
     AskFirst,
     /// Register, and take nothing before [`Self::Contend`].
     StandInLine,
-    /// Contend from now on, again after each term.
+    /// Contend now, and again after each term.
     Contend,
     /// Take the disk for which the arbiter is ready.
     Permit,
-    /// Contend no more; a holder gives the disk back.
+    /// Stop contending, and release the disk if it is held.
     Withdraw,
-    /// The mark of a hand-over has been sent: stop, and stay the holder.
+    /// Stop but keep the reservation, because the hand-over mark has been sent.
     Park,
-    /// Another node has parked the disk: look for its mark.
+    /// Check for the hand-over mark, because another node has parked the disk.
     LookForMark,
-    /// Withdraw for good. The slot ends, with its log.
+    /// Withdraw permanently, and close the slot and its log.
     Leave,
 }
 
-/// A log to claim.
+/// A request to claim a log.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LogClaim {
-    /// By which all news of this handle is known.
+    /// The identifier that tags all events from this log handle.
     pub ticket: u64,
-    /// The disk's world-wide name, if the cluster may go from it to another single one.
+    /// The disk's world-wide name, if the cluster may move from it to another single disk.
     pub wwid: Option<String>,
-    /// What comes along.
+    /// The state to carry over to this log.
     pub brought: Option<Brought>,
-    /// The disk is one of a set, so it keeps the highest epoch that was claimed on it.
+    /// Whether the disk belongs to a set, and therefore stores the highest epoch claimed on it.
     pub is_of_a_set: bool,
 }
 
-/// What a node brings along to a disk whose log may lack it, since the cluster was elsewhere.
+/// State that a node carries over to a disk whose log may lack it, because the cluster was not
+/// using that disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Brought {
-    /// Everything up to the last record that counts.
+    /// The database up to the last committed record.
     pub database: Box<Database>,
-    /// The log has been this disk's before. Else it gets this only as long as it does not name the disk as the quorum disk.
+    /// Whether the cluster is returning to this disk. If not, the state is written only while the
+    /// log does not name the disk as the quorum disk.
     pub always: bool,
 }
 
 impl Brought {
-    /// Does it belong into a log in which that is?
+    /// Returns whether this state must be written to a log that contains `log`.
     pub(super) fn is_missing_in(&self, log: &Database) -> bool {
         let is_later = self.database.position() > log.position();
         let returns = self.always && is_later && self.database.includes(log.standing());
@@ -103,70 +109,71 @@ impl Brought {
     }
 }
 
-/// What is to be done with a log that was claimed.
+/// An operation on a claimed log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum LogJob {
-    /// Append these. A driver may join those that follow each other.
+    /// Append these records. A driver may merge consecutive appends.
     Append(Vec<Record>),
-    /// Store the database in place of the records up to there.
+    /// Store the database in place of the records up to this position.
     Checkpoint(Position, Bytes),
-    /// Store the database, which stands there, in place of everything, in one atomic step.
+    /// Atomically replace the whole log with the database at this position.
     Replace(Position, Bytes),
-    /// Note durably that this epoch is claimed.
+    /// Durably record that this epoch is claimed.
     ClaimEpoch(Epoch),
-    /// Send the mark of a hand-over.
+    /// Send the hand-over mark.
     Park,
-    /// The handle takes nothing more.
+    /// Close the handle, so that it accepts no more jobs.
     Close,
 }
 
-/// What a log holds.
+/// The contents of a log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogState {
-    /// What its transactions have made.
+    /// The database that results from the log's transactions.
     pub database: Box<Database>,
     /// The highest epoch that was claimed on this disk of a set.
     pub claimed: Epoch,
 }
 
-/// What came of a claim or a job.
+/// The result of a claim or a job.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum LogNews {
-    /// The log is this node's.
+    /// This node has claimed the log.
     Opened {
-        /// Everything in it.
+        /// The log's contents.
         state: LogState,
-        /// How often it has been claimed.
+        /// The number of times that the log has been claimed.
         claims: u64,
         /// The log's own number of this claim, which the driver passes to its arbiter.
         incarnation: u64,
     },
     /// Everything up to this transaction is durable.
     Durable(Position),
-    /// It has no room for this transaction, and takes nothing before that comes again behind a checkpoint.
+    /// The log has no room for this transaction, and accepts no records until the transaction is
+    /// resubmitted after a checkpoint.
     Full(Position),
     /// A checkpoint up to this position is stored.
     Checkpointed(Position),
-    /// More than half of it is used.
+    /// The log is more than half full.
     WantsCheckpoint,
     /// The claim of this epoch is durable.
     EpochClaimed(Epoch),
-    /// The mark of a hand-over has been sent, whatever came of it.
+    /// The hand-over mark has been sent, successfully or not.
     MarkSent,
-    /// It takes nothing more from this handle, or could not be claimed.
+    /// The log accepts nothing more from this handle, or could not be claimed.
     Ended(String),
     /// The last records of a log that is being opened. They can bring other disks up to date.
     Recent(Vec<Record>),
 }
 
-/// What an arbiter knows of the disk that it holds.
+/// An arbiter's information about the disk that it holds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Hold {
-    /// No earlier holder has sent a clean round after this.
+    /// The latest time at which an earlier holder can have sent a clean round.
     pub earlier_until: Instant,
-    /// The holder before had handed the disk over.
+    /// Whether the previous holder handed the disk over.
     pub after_mark: bool,
     /// When the last clean round was sent.
     pub proof: Instant,
@@ -177,25 +184,25 @@ pub struct Hold {
 /// Why a term is over.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Ended {
-    /// The disk has not answered for too long; nobody else is known to have it.
+    /// The disk has not responded for too long. No other node is known to hold it.
     Silent(String),
-    /// Another node has it, or may have it.
+    /// Another node holds the disk, or may hold it.
     Lost(String),
-    /// It was handed over, or given back.
+    /// The disk was handed over or released.
     GivenAway(String),
 }
 
-/// What a slot reports.
+/// An event from a slot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum News {
-    /// The disk was looked for: it is there, or why it is not.
+    /// The result of searching for the disk.
     Found(Result<(), String>),
-    /// The disk refuses everybody else.
+    /// This node holds the disk, which refuses all other nodes.
     Held(Hold),
     /// Every earlier holder has stopped what the disk cannot fence.
     Owner(Hold),
-    /// A clean round was sent then.
+    /// A clean round was sent at this time.
     Proved(Instant),
     /// The arbiter neither has the disk nor contends for it any more.
     Ended(Ended),
@@ -203,32 +210,32 @@ pub enum News {
     CannotContend(String),
     /// Any event of the arbiter.
     Event(Event),
-    /// From the handle with this ticket.
+    /// An event from the log handle with this ticket.
     Log(u64, LogNews),
-    /// What the log says while it may be another node's; none when it could not be read.
+    /// The contents of a log that another node may own, or `None` if it could not be read.
     Seen(Option<LogState>),
 }
 
-/// What people should know.
+/// An event to report to the operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Report {
-    /// An event of the arbiter of the single disk, or of the first one of a set.
+    /// An arbiter event from the single disk, or from the first disk of a set.
     Event(Event),
     /// This node holds the quorum disks.
     Holds,
-    /// Its term is over.
+    /// This node's term has ended.
     TermOver(String),
-    /// It cannot contend for the single disk.
+    /// This node cannot contend for the single disk.
     CannotContend(String),
-    /// The log of the single disk has ended.
+    /// The single disk's log accepts no more writes.
     LogEnded(String),
-    /// That log says that the cluster has gone to this disk.
+    /// The single disk's log records that the cluster has moved to this disk.
     HasLeftFor(DiskPlace),
-    /// This machine does not see the disk to which the cluster has gone.
+    /// This machine cannot find the disk to which the cluster has moved.
     NotSeen(DiskPlace, String),
-    /// The cluster cannot go to the single disk that is wanted.
+    /// The cluster cannot move to the requested single disk.
     NextFails(String),
-    /// What is wrong with this disk of the set, as this machine sees it; none when nothing is any more.
+    /// A problem that this machine sees with a disk of the set, or `None` once it is resolved.
     OfTheSet(DiskPlace, Option<String>),
 }

@@ -1,14 +1,15 @@
-//! What a machine keeps of a set of quorum disks outside of its copy of the database.
+//! The last known set of quorum disks, which a machine stores outside its database replica.
 //!
-//! Its seat names one disk. If that disk is lost, and the copy is lost too or falls back to one from before the set, nothing else would
-//! lead to the other disks.
+//! The seat names only one disk. If that disk is lost, and the replica is lost too or falls back to
+//! a version that predates the set, the machine has no other way to find the remaining disks.
 
 use crate::database::Database;
 use crate::ids::{DiskSince, Position};
 use crate::views::DiskPlace;
 use minicbor::{Decode, Encode};
 
-/// The disks that counted at one position. They only say where to look: their logs decide.
+/// The voting disks at one position. This is only a hint for finding them: their logs are
+/// authoritative.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct LastSet {
     #[n(0)]
@@ -20,7 +21,8 @@ pub struct LastSet {
 }
 
 impl LastSet {
-    /// What to keep in place of `kept`; none when this copy has the same set, an earlier one, or a single disk.
+    /// Returns the value that should replace `kept`, or `None` if the replica has the same set, an
+    /// earlier set, or a single disk.
     #[must_use]
     pub fn after(kept: Option<&Self>, copy: &Database) -> Option<Self> {
         let cluster = &copy.views().cluster;

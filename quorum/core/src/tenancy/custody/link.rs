@@ -1,4 +1,5 @@
-//! What the rules for one disk and those for several have at hand: the node, the time, and the queue to the driver.
+//! The context shared by the single-disk and multi-disk logic: the node, the time, and the queue to
+//! the driver.
 
 use super::guards::{Guard, Guards};
 use super::io::{ArbiterOrder, LogJob, Output, Report, Slot};
@@ -11,13 +12,13 @@ use crate::node::{Node, Now, Request};
 use crate::times::Times;
 use std::collections::VecDeque;
 
-/// Who asks for what an owner wants itself.
+/// The requester name for changes that the owner itself initiates.
 pub const OWNER: &str = "the owner";
 
-/// The tickets of such requests begin here, far behind those of people.
+/// The first ticket for the owner's own requests, far above the tickets of clients.
 const OWN_TICKETS: u64 = 1 << 62;
 
-/// What a node wants of its quorum disks.
+/// What a node intends to do with its quorum disks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Wish {
     #[default]
@@ -26,7 +27,7 @@ pub(super) enum Wish {
     Contend,
 }
 
-/// What is to be done, and the numbers that are never given twice.
+/// The queued outputs, and the counters for unique slot and ticket numbers.
 #[derive(Debug, Default)]
 pub(super) struct Orders {
     queue: VecDeque<Output>,
@@ -68,7 +69,8 @@ impl<'a> Link<'a> {
         self.orders.guards.stands(guard)
     }
 
-    /// May the node act by its copy? Then that is current.
+    /// Returns whether the node's lease lets it act on its replica, which implies that the replica
+    /// is current.
     pub(super) fn acts(&self) -> bool {
         self.node.lease().acts(self.at())
     }
@@ -89,7 +91,7 @@ impl<'a> Link<'a> {
         self.push(Output::Arbiter(slot, order));
     }
 
-    /// Records that follow each other become one job.
+    /// Queues a log job. Consecutive appends are merged.
     pub(super) fn log(&mut self, slot: Slot, job: LogJob) {
         match (self.orders.queue.back_mut(), job) {
             (Some(Output::Log(last, LogJob::Append(records))), LogJob::Append(more))
@@ -111,7 +113,7 @@ impl<'a> Link<'a> {
         self.orders.tickets
     }
 
-    /// Has the owner judge this change; returns the ticket of the request.
+    /// Submits a change to the owner for validation, and returns the request's ticket.
     pub(super) fn ask(&mut self, verb: Verb, everywhere: bool) -> u64 {
         let ticket = OWN_TICKETS + self.new_ticket();
         let random = u128::from(self.node.life().0) << 64 | u128::from(ticket);
@@ -129,7 +131,8 @@ impl<'a> Link<'a> {
         ticket
     }
 
-    /// The key of another node of this cluster that this event reports as removed.
+    /// Returns the key that `event` reports as removed, if it belongs to another node of this
+    /// cluster.
     pub(super) fn challenger(&self, event: &Event) -> Option<KeyParts> {
         let Event::Removed {
             registration,

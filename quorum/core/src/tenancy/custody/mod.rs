@@ -1,18 +1,20 @@
-//! Everything between a cluster's node and its quorum disks, decided in one place for the service and for the simulator.
+//! The quorum disk manager, which makes all decisions between a cluster node and its quorum disks,
+//! for both the service and the simulator.
 //!
 //! ```text
 //!   Node ◄──────► Custody ──orders──► slot 1: Contention ── arbiter      TermLog ── log
-//!                   │     ◄──news───  slot 2: …
-//!                   ├─ single     one disk, and the way from it to another one
+//!                   │     ◄──events─  slot 2: …
+//!                   ├─ single     one disk, and moving from it to another
 //!                   └─ several    a set of disks, of which a majority decides
 //! ```
 //!
-//! A *slot* is one disk in a driver's hands. The driver runs a [`Contention`] and a [`TermLog`] for each, carries out
-//! [`Output`]s, and reports [`News`]. It decides nothing.
+//! A *slot* is one disk that a driver handles. The driver runs a [`Contention`] and a [`TermLog`]
+//! for each slot, carries out [`Output`]s, and reports [`News`]. It makes no decisions.
 //!
-//! The driver never polls its node. After it has called the node it calls [`Custody::settle`], and carries out what
-//! [`Custody::poll_output`] gives: the node's own outputs come through there. The custody takes everything that the node has ordered
-//! before it looks at any news. So its decisions are the same whether a driver drains after each message or after many.
+//! The driver never polls its node. After calling the node, it calls [`Custody::settle`] and
+//! carries out the results of [`Custody::poll_output`], which include the node's own outputs. The
+//! manager processes all of the node's pending orders before it handles any event. Its decisions
+//! are therefore the same whether a driver drains the outputs after each message or after many.
 
 mod contention;
 mod giving_up;
@@ -43,29 +45,33 @@ use link::{Link, Orders};
 use several::Several;
 use single::Single;
 
-/// What a machine's files say about its quorum disk when its service starts. That disk is [`Slot::FIRST`].
+/// The quorum disk state that a service reads from its local files at startup. That disk is
+/// [`Slot::FIRST`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Start {
-    /// Its world-wide name, if the cluster has come to it from another one.
+    /// The disk's world-wide name, if the cluster has moved to it from another disk.
     pub came_to: Option<String>,
-    /// The machine does without it, by an operator's word: the first slot is a file that takes its place.
+    /// Whether an operator has ordered the machine to run without the disk. The first slot is then
+    /// a substitute file.
     pub without_disk: bool,
-    /// The machine did, and what has changed meanwhile is not on the disk yet.
+    /// Whether the machine ran without the disk earlier, and the changes from that time are not on
+    /// the disk yet.
     pub returns: bool,
-    /// The set of disks that the machine has last known.
+    /// The last set of disks that the machine knew.
     pub set: Option<LastSet>,
     /// The note of [`Custody::give_disks_up`], if the machine has one.
     pub given_up: Option<u64>,
 }
 
-/// A node's quorum disks.
+/// Manages a node's quorum disks.
 #[derive(Debug)]
 pub struct Custody {
     disks: Disks,
     orders: Orders,
-    /// It leaves the disks alone, whatever the node wants.
+    /// Set while the disks are given up, in which case the node's orders to contend are not carried
+    /// out.
     given_up: Option<GivenUp>,
-    /// What the node has wanted last.
+    /// The node's latest order to register, contend or withdraw.
     wish: Option<DiskOrder>,
 }
 
@@ -76,7 +82,7 @@ enum Disks {
 }
 
 impl Custody {
-    /// That of a service that has just started.
+    /// Creates the manager for a service that has just started.
     #[must_use]
     pub fn new(start: Start) -> Self {
         Self {
@@ -87,7 +93,7 @@ impl Custody {
         }
     }
 
-    /// The same with other guards: for the tests that each is noticed.
+    /// Replaces the guards. Used to test that disabling any guard is detected.
     #[doc(hidden)]
     #[must_use]
     pub const fn with_guards(mut self, guards: Guards) -> Self {
@@ -95,12 +101,13 @@ impl Custody {
         self
     }
 
-    /// What is to be done next; none when all is.
+    /// Returns the next output, or `None` if there are no more.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.orders.poll()
     }
 
-    /// Takes what the node has ordered, and does what has become due. A driver calls it at least with every heartbeat.
+    /// Processes the node's pending orders and any work that has become due. A driver must call
+    /// this at least once per heartbeat.
     pub fn settle(&mut self, node: &mut Node, now: Now) {
         loop {
             self.choose_rules(node, now);
@@ -119,9 +126,9 @@ impl Custody {
         }
     }
 
-    /// A slot has news.
+    /// Handles an event from a slot.
     pub fn hear(&mut self, node: &mut Node, now: Now, slot: Slot, news: News) {
-        // What the node has ordered for a term that is over must not hit the next one.
+        // Orders that the node issued for a finished term must not affect the next term.
         if node.has_outputs() {
             self.settle(node, now);
         }
@@ -172,7 +179,8 @@ impl Custody {
         }
     }
 
-    /// A cluster has a set of disks from the first wish for one on. It has a single disk again after a recovery.
+    /// Switches between single-disk and multi-disk mode. A cluster uses a set from the first
+    /// request for one, and a single disk again after a recovery.
     fn choose_rules(&mut self, node: &mut Node, now: Now) {
         let link = &mut Link::new(node, now, &mut self.orders);
         match &mut self.disks {
@@ -193,7 +201,8 @@ impl Custody {
         }
     }
 
-    /// The last proof that the node was given; none while it owns nothing.
+    /// Returns the last proof of ownership given to the node, or `None` if the node is not the
+    /// owner.
     #[must_use]
     pub fn proof(&self) -> Option<Instant> {
         match &self.disks {
@@ -202,7 +211,7 @@ impl Custody {
         }
     }
 
-    /// The slot of the single quorum disk; none when the cluster has a set.
+    /// Returns the slot of the single quorum disk, or `None` if the cluster has a set.
     #[must_use]
     pub fn single(&self) -> Option<Slot> {
         match &self.disks {
@@ -211,8 +220,8 @@ impl Custody {
         }
     }
 
-    /// An operator has said that this machine does without its single quorum disk. The driver puts a file in its place, at the slot
-    /// that this returns, before it carries out any output.
+    /// Runs without the single quorum disk, on an operator's order. The driver must attach a
+    /// substitute file to the returned slot before it carries out any output.
     pub fn do_without_disk(&mut self, node: &mut Node, now: Now) -> Option<Slot> {
         let Disks::Single(single) = &mut self.disks else {
             return None;
@@ -220,15 +229,17 @@ impl Custody {
         Some(single.do_without(&mut Link::new(node, now, &mut self.orders)))
     }
 
-    /// The quorum disk has left a question of that time without an answer. No proof on the file in its place is newer than that: a
-    /// node that takes the disk when it is back counts leases from then on.
+    /// Records that the quorum disk did not respond to a probe sent at `asked`. Proofs on the
+    /// substitute file are capped at that time, because a node that takes the disk when it returns
+    /// counts leases from then on.
     pub fn disk_is_silent(&mut self, asked: Instant) {
         if let Disks::Single(single) = &mut self.disks {
             single.is_silent(asked);
         }
     }
 
-    /// The quorum disk answers again. This machine contends for it like any other, and brings what has changed.
+    /// Records that the quorum disk responds again. This machine contends for it like any other,
+    /// and carries its changes over.
     pub fn disk_is_back(&mut self, node: &mut Node, now: Now) {
         if let Disks::Single(single) = &mut self.disks {
             single.is_back(&mut Link::new(node, now, &mut self.orders));

@@ -1,6 +1,8 @@
-//! One quorum disk: which slot that is, which of its news still count, and what the node hears of them.
+//! Single-disk mode: tracks the quorum disk's slot, drops outdated events, and passes the rest to
+//! the node.
 //!
-//! The way to another single disk is decided by [`Disks`]; this file connects it to the node and to the slots.
+//! [`Disks`] decides how to move to another single disk. This module connects it to the node and
+//! the slots.
 
 use super::super::disks::{self, Disks, Input, Sight};
 use super::io::{
@@ -18,10 +20,10 @@ use crate::update::Record;
 use crate::views::{Cluster, DiskPlace, DiskSet};
 use std::sync::LazyLock;
 
-/// What a machine without the quorum disk knows of other disks.
+/// Cluster settings that name no other disk, used while the machine runs without its quorum disk.
 static NO_OTHER: LazyLock<Cluster> = LazyLock::new(Cluster::default);
 
-/// The single quorum disk.
+/// Manages a single quorum disk.
 #[derive(Debug)]
 pub(super) struct Single {
     way: Disks,
@@ -31,23 +33,25 @@ pub(super) struct Single {
     is_settled: bool,
     /// The last proof that the node was given.
     proof: Option<Instant>,
-    /// The claim of the log that counts.
+    /// The ticket of the current log claim.
     ticket: Option<u64>,
-    /// Disks that are being looked for, each with whether it is the next one.
+    /// The disks being searched for, each with a flag that marks the target of a move.
     sought: Vec<(Slot, DiskPlace, bool)>,
-    /// One that was found a moment ago, until it is used.
+    /// The slot of a disk that has just been found and is not in use yet.
     found: Option<Slot>,
-    /// The disk that the cluster is about to go to.
+    /// The disk to which the cluster is about to move.
     next: Option<(Slot, Option<Hold>)>,
-    /// The request whose being everywhere the way waits for: its ticket, and the number that the way has for it.
+    /// The request that must be applied on every node before the move continues: its ticket, and
+    /// its number in `mover`.
     announced: Option<(u64, u64)>,
     without_disk: bool,
-    /// When the quorum disk last left a question without an answer.
+    /// When the last probe was sent to which the quorum disk did not respond.
     silent_at: Instant,
     returns: bool,
-    /// The record with which the cluster gets a set of disks, until it is durable.
+    /// The position of the record that gives the cluster a set of disks, until that record is
+    /// durable.
     first_set: Option<Position>,
-    /// The log of this disk names a set.
+    /// The set that this disk's log names, if any.
     lead: Option<Lead>,
     /// The set that this disk belonged to when the service last ran.
     remembered: Option<LastSet>,
@@ -91,7 +95,7 @@ impl Single {
         self.go(link, Input::Tick);
     }
 
-    /// The node has wanted this since before these rules applied.
+    /// Restores the intent that the node had before the switch to single-disk mode.
     pub(super) fn resume(&mut self, link: &mut Link<'_>, wish: Wish) {
         match wish {
             Wish::Nothing => {}
@@ -100,7 +104,8 @@ impl Single {
         }
     }
 
-    /// What the rules for several disks begin with, if they apply by now. A disk that is held stays so.
+    /// Returns the initial state for multi-disk mode if the cluster now has a set. A held disk
+    /// stays held.
     pub(super) fn hand_on(&mut self, link: &mut Link<'_>) -> Option<Bequest> {
         let by_copy = || Lead::of(link.node.views(), link.node.copy().position());
         let remembered = self.remembered.take();
@@ -186,7 +191,7 @@ impl Single {
         } else if let News::Log(ticket, news) = news {
             self.hear_of_log(link, ticket, news);
         } else if !self.has_left(link) {
-            // What is left to happen on a disk that counts no more means nothing.
+            // Late events from a disk that the cluster has left are ignored.
             self.hear_of_disk(link, news);
         }
     }
@@ -196,7 +201,7 @@ impl Single {
     }
 
     fn hear_of_disk(&mut self, link: &mut Link<'_>, news: News) {
-        // Under SCSI-2 an earlier owner has surely stopped only after the settle time.
+        // Under SCSI-2, an earlier owner is guaranteed to have stopped only after the settle time.
         let is_scsi2 = link.node.times().mode == Mode::Spc2;
         match news {
             News::Held(hold) => {
@@ -238,7 +243,8 @@ impl Single {
         }
     }
 
-    /// One disk of a set says neither who owns the cluster nor what is done.
+    /// Records the set that `log` names, and returns whether there is one. One disk of a set
+    /// determines neither the owner nor what is committed.
     fn leads_to_a_set(&mut self, log: &Database) -> bool {
         self.lead = Lead::of(log.views(), log.position());
         self.lead.is_some()
@@ -256,7 +262,7 @@ impl Single {
         }
     }
 
-    /// What a round of that time proves.
+    /// Returns the time of the proof that a round sent at `round` gives.
     fn proves(&self, round: Instant) -> Instant {
         if self.without_disk {
             round.min(self.silent_at)
@@ -315,7 +321,7 @@ impl Single {
             return;
         }
         let came_to = || Some(Cluster::of(&log).ok()?.came_to?.wwid);
-        // A disk without a name is never another one.
+        // A disk without a world-wide name is assumed to be the current quorum disk.
         let wwid = self.wwid().or_else(came_to).unwrap_or_default();
         if log.position() == Position::START && disks::has_had_an_owner(link.node.copy().database())
         {
@@ -329,7 +335,7 @@ impl Single {
         }
     }
 
-    /// The world-wide name of the quorum disk, while it is held.
+    /// Returns the world-wide name of the quorum disk while it is held.
     fn wwid(&self) -> Option<String> {
         let hold = self.hold.as_ref().filter(|_| !self.without_disk);
         hold.and_then(|hold| hold.wwid.clone())
@@ -340,7 +346,7 @@ impl Single {
             return;
         }
         let sight = sight(link, self.without_disk);
-        // A machine that did without the quorum disk brings what has changed meanwhile.
+        // A machine that ran without the quorum disk carries over the changes made in the meantime.
         let copy = Some(sight.copy).filter(|_| self.returns || self.without_disk);
         let brought = self.way.brought(&sight).or(copy).map(|database| Brought {
             database: Box::new(database.clone()),
@@ -364,7 +370,8 @@ impl Single {
 
     // -------------------------------------------------------- another disk
 
-    /// Something has happened that may take this node to another disk.
+    /// Passes an input to the machine that moves the node between disks, and carries out its
+    /// outputs.
     fn go(&mut self, link: &mut Link<'_>, input: Input) {
         self.way.handle(&sight(link, self.without_disk), input);
         while let Some(output) = self.way.poll_output() {
@@ -472,12 +479,13 @@ impl Single {
                 }
             }
             News::CannotContend(why) => link.report(Report::NextFails(why)),
-            // Its log is nobody's yet.
+            // The next disk's log has not been claimed yet.
             News::Found(_) | News::Event(_) | News::Log(..) | News::Seen(_) => {}
         }
     }
 
-    /// The cluster is there now. What this node holds there already is the next proof.
+    /// Switches to the disk to which the cluster has moved. If this node already holds it, that
+    /// gives the next proof.
     fn use_next(&mut self, link: &mut Link<'_>, place: DiskPlace) {
         let Some((slot, held)) = self.next.take() else {
             return;
@@ -492,7 +500,7 @@ impl Single {
         }
     }
 
-    /// From now on this slot is the quorum disk, and the one before is given back.
+    /// Makes `slot` the quorum disk, and releases the previous one.
     fn change_to(&mut self, link: &mut Link<'_>, slot: Slot) {
         let before = std::mem::replace(&mut self.slot, slot);
         link.arbiter(before, ArbiterOrder::Leave);
@@ -526,7 +534,7 @@ impl Single {
     }
 }
 
-/// What the node knows now.
+/// Returns the node's current view of the cluster.
 fn sight<'a>(link: &'a Link<'_>, without_disk: bool) -> Sight<'a> {
     let at = link.at();
     Sight {

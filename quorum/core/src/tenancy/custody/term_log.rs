@@ -1,6 +1,7 @@
-//! The log of one disk for one term: how jobs become writes of `qlog`, and what comes of them.
+//! The log of one disk during one term. Turns jobs into `qlog` writes and reports their results.
 //!
-//! The storage is the driver's: a disk for the service, memory for the simulator. After an error the handle takes nothing more.
+//! The driver provides the storage: a disk for the service, memory for the simulator. After an
+//! error the handle accepts no more jobs.
 
 use super::super::Written;
 use super::io::{LogClaim, LogJob, LogNews, LogState};
@@ -10,26 +11,27 @@ use crate::update::Record;
 use qlog::{Entry, Log, Lsn, OpenError, Recovered, Replay, Storage, WriteError};
 use std::collections::VecDeque;
 
-/// The object of the log in which a disk of a set keeps the highest epoch that was claimed on it: eight bytes, big-endian.
+/// The name of the log object in which a disk of a set stores its highest claimed epoch, as eight
+/// big-endian bytes.
 const CLAIMED: &str = "claimed-epoch";
 
-/// How many bytes of a log's last records are kept when it is read. They cover what an owner had
-/// written and not yet sent to its members.
+/// Number of bytes of a log's tail that are kept during replay. They cover the records that an
+/// owner had written but not yet sent to its members.
 const RECENT_BYTES_MAX: usize = 256 << 10;
 
-/// A log that is read back: a checkpoint and the transactions behind it make the database.
+/// Rebuilds the database from a log's checkpoint and the transactions after it.
 #[derive(Debug, Default)]
 pub struct Replayed {
     database: Database,
     last: Lsn,
-    /// What was no transaction that follows the one before it.
+    /// The first replay error, such as a record that is not the next transaction.
     wrong: Option<String>,
     recent: VecDeque<Vec<u8>>,
     recent_bytes: usize,
 }
 
 impl Replayed {
-    /// For a log that another machine has replayed, with this result.
+    /// Wraps the `database` that another machine obtained by replaying `log`.
     #[must_use]
     pub fn elsewhere<S>(log: &Recovered<S>, database: Database) -> Self {
         Self {
@@ -39,13 +41,14 @@ impl Replayed {
         }
     }
 
-    /// The database; none if the log has something that is not the next transaction.
+    /// Returns the database, or `None` if the log has an invalid or out-of-order record.
     #[must_use]
     pub fn into_database(self) -> Option<Database> {
         self.wrong.is_none().then_some(self.database)
     }
 
-    /// What a log says that was only read; none when it is not whole.
+    /// Returns the contents of a log that was read without a claim, or `None` if the log is
+    /// damaged.
     pub fn seen<S: Storage>(self, log: &Recovered<S>) -> Option<LogState> {
         let claimed = claimed(log.object(CLAIMED)).ok()?;
         self.wrong.is_none().then(|| LogState {
@@ -101,15 +104,15 @@ fn claimed(object: Result<Option<Vec<u8>>, OpenError>) -> Result<Epoch, String> 
         .ok_or_else(|| format!("its object {CLAIMED} is no epoch"))
 }
 
-/// A log that is this node's.
+/// A log that this node has claimed.
 #[derive(Debug)]
 pub struct TermLog<S> {
     log: Log<S>,
-    /// What is in it, and may come next.
+    /// Tracks the log's transactions and what may be appended next.
     written: Written<Lsn>,
-    /// Its last record.
+    /// The sequence number of the last record.
     last: Lsn,
-    /// Something is behind the last transaction.
+    /// Whether another write follows the last transaction.
     is_sealed: bool,
     has_ended: bool,
     /// The last records that were read from a disk of a set, until they are reported.
@@ -117,10 +120,11 @@ pub struct TermLog<S> {
 }
 
 impl<S: Storage> TermLog<S> {
-    /// Begins with a log that was just claimed. What the claim brings comes first, if that is missing there.
+    /// Opens a log that was just claimed. If the log lacks the state that the claim carries over,
+    /// that state is written first.
     ///
     /// # Errors
-    /// Why the log cannot be used, for [`LogNews::Ended`].
+    /// Returns the reason why the log cannot be used, for [`LogNews::Ended`].
     pub fn begin(log: Log<S>, read: Replayed, claim: LogClaim) -> Result<(Self, LogNews), String> {
         if let Some(wrong) = read.wrong {
             return Err(format!("the log is whole, but {wrong}"));
@@ -153,7 +157,7 @@ impl<S: Storage> TermLog<S> {
         Ok((term, opened))
     }
 
-    /// The news that a driver should report just before [`LogNews::Opened`].
+    /// Returns the event that a driver should report just before [`LogNews::Opened`].
     pub fn take_recent(&mut self) -> Option<LogNews> {
         let recent = self.recent.take()?;
         let records = recent
@@ -162,29 +166,31 @@ impl<S: Storage> TermLog<S> {
         Some(LogNews::Recent(records.collect()))
     }
 
-    /// The handle takes nothing more, and the driver drops it.
+    /// Returns whether the handle accepts no more jobs, in which case the driver drops it.
     pub const fn has_ended(&self) -> bool {
         self.has_ended
     }
 
-    /// Is [`Self::seal`] worth a write?
+    /// Returns whether there is a transaction for [`Self::seal`] to seal.
     pub const fn wants_seal(&self) -> bool {
         !self.is_sealed
     }
 
-    /// Seals the last transaction: damage to it can be told from a torn write then, and the next owner need not flush it.
+    /// Seals the last transaction, so that damage to it can be distinguished from a torn write and
+    /// the next owner need not flush it.
     pub fn seal(&mut self) -> Option<LogNews> {
         self.is_sealed = true;
         let failed = self.log.seal().err()?;
         Some(self.end(failed.to_string()))
     }
 
-    /// What comes of this job when there is no log.
+    /// Returns the result of `job` when no log is open.
     pub fn without_log(job: &LogJob) -> Option<LogNews> {
         (*job == LogJob::Park).then(|| LogNews::Ended("there is no log to park".into()))
     }
 
-    /// Carries out a job. `is_settled`: every earlier holder has stopped what the disk cannot fence.
+    /// Carries out a job. `is_settled` means that every earlier holder has stopped the work that
+    /// the disk cannot fence.
     pub fn perform(&mut self, job: LogJob, is_settled: bool) -> Vec<LogNews> {
         let done = match job {
             LogJob::Append(records) => return self.append(&records),
@@ -208,7 +214,8 @@ impl<S: Storage> TermLog<S> {
             ),
             LogJob::Park => {
                 self.has_ended = true;
-                // A mark whose write failed may have arrived, so the disk counts as parked all the same.
+                // A mark whose write failed may have arrived, so the disk counts as parked either
+                // way.
                 let _sent = self.log.park();
                 Ok(LogNews::MarkSent)
             }
@@ -226,7 +233,7 @@ impl<S: Storage> TermLog<S> {
         Ok(LogNews::Checkpointed(upto))
     }
 
-    /// All of them in one write.
+    /// Appends all records in one write.
     fn append(&mut self, records: &[Record]) -> Vec<LogNews> {
         let (mut last, mut full) = (None, None);
         for record in records {

@@ -1,4 +1,4 @@
-//! The one log that the owner writes, how the nodes follow it, and the group that runs where it says.
+//! Models the owner's log, its replication to the nodes, and the group that it assigns.
 
 use super::{Record, Running, STEP, What, World};
 use quorum_core::Instant;
@@ -7,7 +7,7 @@ use quorum_core::membership::Membership;
 use std::collections::BTreeMap;
 
 impl World {
-    /// The owner begins to write a record, unless it is writing one.
+    /// Makes the owner start writing a record, unless a write is in progress.
     pub(crate) fn begin(&mut self, number: u8, what: What) -> bool {
         let copy = self.hosts[&number].copy;
         let free = self.hosts[&number].desk.writing.is_none() && copy == self.log.len();
@@ -35,7 +35,8 @@ impl World {
         true
     }
 
-    /// Until when each other node may answer from its copy, by this owner's book.
+    /// Returns until when each other node may serve reads from its replica, according to this
+    /// owner's lease records.
     pub(super) fn acts_ends(&self, number: u8) -> BTreeMap<u8, Instant> {
         let book = self.hosts[&number]
             .service
@@ -49,7 +50,8 @@ impl World {
         })
     }
 
-    /// What an owner does beside membership: it reads the log, begins its epoch, writes, and says what is everywhere.
+    /// Runs an owner's other duties: replaying the log, starting an epoch, writing, and
+    /// acknowledging records that are applied everywhere.
     pub(super) fn rule(&mut self, number: u8, now: Instant) {
         let Some((record, done)) = self.hosts[&number].desk.writing else {
             return self.rule_on(number, now);
@@ -61,7 +63,7 @@ impl World {
             host.desk.writing = None;
         }
         if self.disk.holder != Some(number) || self.disk.parked {
-            return; // the disk refuses it
+            return; // the disk rejects the write
         }
         self.log.push(record);
         self.catch_up(number);
@@ -80,7 +82,7 @@ impl World {
                 (host.desk.replayed_at, host.desk.begins_epoch) = (None, false);
             }
             self.catch_up(number);
-            // What it finds in the log is waited for like its own.
+            // The owner waits for inherited records as it does for its own.
             let (length, ends) = (self.log.len(), self.acts_ends(number));
             if let Some(host) = self.hosts.get_mut(&number) {
                 host.desk.waits.insert(length, ends);
@@ -108,7 +110,7 @@ impl World {
         }
     }
 
-    /// Does this owner give orders?
+    /// Returns whether the node is an owner that may give orders.
     pub(crate) fn orders(&self, number: u8) -> bool {
         let service = self.hosts[&number].service.as_ref();
         let from = service.and_then(Membership::orders_from);
@@ -137,7 +139,7 @@ impl World {
         })
     }
 
-    /// A member's copy moves on, now and then, while it hears the holder of the disk.
+    /// Advances a member's replica at random intervals while the disk holder is reachable.
     pub(super) fn follow(&mut self, number: u8) {
         let there = |owner: &u8| self.hosts[owner].service.is_some();
         let owner = self
@@ -172,7 +174,7 @@ impl World {
         });
     }
 
-    /// The monitor silences the group as late as it may.
+    /// Freezes the group at the latest time allowed.
     pub(super) fn monitor(&mut self, number: u8) {
         let now = self.shows(number);
         let stop = self.times.freeze_by_signals;
@@ -185,7 +187,7 @@ impl World {
         }
     }
 
-    /// The service starts, thaws, prolongs and stops the group, by its copy and its lease.
+    /// Starts, thaws, extends or stops the group according to the node's replica and lease.
     pub(super) fn run_the_group(&mut self, number: u8, now: Instant) {
         let Some(service) = self.hosts[&number].service.as_ref() else {
             return;
@@ -223,7 +225,7 @@ impl World {
         }
     }
 
-    /// An owner gives G to a node, if it may.
+    /// Makes the owner assign G to a node, if that is allowed.
     pub(crate) fn assign(&mut self, owner: u8, to: u8) -> bool {
         if !self.orders(owner) || self.hosts[&owner].copy != self.log.len() {
             return false;

@@ -1,48 +1,51 @@
-//! Nothing that was acknowledged is lost from the log across owners.
+//! Checks that no acknowledged record is lost when the owner changes.
 //!
-//! An owner acknowledges a record when its write has landed while its ownership was proved. The next owner reads the
-//! log at `Held`, after the barrier, and continues from what it read: whatever lands later with an older epoch is void.
-//! So each record that was acknowledged before must be in what it reads, and none may be acknowledged afterwards.
+//! An owner acknowledges a record if the write landed while its ownership was proved. The next
+//! owner reads the log at `Held`, after the barrier, and continues from there, so any later write
+//! from an older epoch is void. That read must therefore include every record acknowledged so far,
+//! and no later write of the old term may be acknowledged.
 //!
-//! The exception is that of [`super::deposed_writes`]: through a disk that a reset or a power loss opened in the new term, an
-//! old owner whose proof has not run out may write and acknowledge. It is counted, and never happens in persistent mode with
-//! APTPL.
+//! The exception is the same as in [`super::deposed_writes`]: if a reset or power loss opens the
+//! disk during the new term, an old owner with an unexpired proof may write and acknowledge. Such
+//! cases are counted, and never occur in persistent mode with APTPL.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The checker.
+/// The checker for acknowledged records.
 #[derive(Default, Debug)]
 pub struct Acknowledged {
-    /// How often the log has been read by a next owner.
+    /// Number of cuts so far. A cut is a new owner's read of the log.
     cuts: u64,
-    /// Records on the medium that were not acknowledged yet, and after which cut they came there.
+    /// The unacknowledged records on the medium, each with the cut after which it landed.
     landed: BTreeMap<u64, u64>,
-    /// Records on the medium since the last cut: what the next owner will read.
+    /// The records written since the last cut, which the next owner will read.
     log: BTreeSet<u64>,
-    /// Acknowledged since the last cut, of the present term.
+    /// The current term's records that were acknowledged since the last cut.
     acknowledged: Vec<u64>,
-    /// How many were acknowledged in all.
+    /// Total number of acknowledged records.
     pub count: u64,
-    /// How many of those came through an open disk after the next owner's cut.
+    /// Number of acknowledged records that reached an open disk after the next owner had read the
+    /// log.
     pub exposed: u64,
 }
 
 impl Acknowledged {
-    /// The record of this write is on the medium.
+    /// Notes that a record has reached the medium.
     pub fn landed(&mut self, token: u64) {
         self.landed.insert(token, self.cuts);
         self.log.insert(token);
     }
 
-    /// Nobody will acknowledge it any more.
+    /// Notes that a record will never be acknowledged.
     pub fn forgotten(&mut self, token: u64) {
         self.landed.remove(&token);
     }
 
-    /// The owner of this term acknowledges the record. `exposed`: it landed through an open disk.
+    /// Notes that the owner of `term` acknowledged a record. `exposed` means that the record landed
+    /// while the disk was open.
     ///
     /// # Errors
-    /// When it is lost already: a later owner has read the log without it.
+    /// Fails if the record is already lost, because a later owner has read the log without it.
     pub fn acknowledged(&mut self, token: u64, term: u64, exposed: bool) -> Result<(), String> {
         self.count += 1;
         let Some(cut) = self.landed.remove(&token) else {
@@ -64,10 +67,10 @@ impl Acknowledged {
         ))
     }
 
-    /// The next owner reads the log, and continues from it.
+    /// Notes that the next owner has read the log and continues from it.
     ///
     /// # Errors
-    /// When a record is missing that was acknowledged.
+    /// Fails if an acknowledged record is missing.
     pub fn read_by_next_owner(&mut self) -> Result<(), String> {
         let found = |token: &&u64| self.log.contains(token);
         let lost = self

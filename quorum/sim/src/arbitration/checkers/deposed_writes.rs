@@ -1,32 +1,33 @@
-//! A deposed node's write never reaches the medium outside an open window.
+//! Checks that a deposed node's write reaches the medium only through an open disk.
 //!
-//! Every write belongs to a term. Once a node was told `Held`, no write of an earlier term may land, with one
-//! exception: the write was accepted, in the present term, while the disk was *open*: reserved by nobody, after a
-//! reset or a nexus loss under SCSI-2, a power loss without APTPL, or an operator's CLEAR. Such a write is counted
-//! as *exposed*; in persistent mode with APTPL only a CLEAR opens the disk.
+//! Every write belongs to a term. Once a node has received `Held`, no write of an earlier term may
+//! land, unless the disk accepted it during the current term while *open*. A disk is open when it
+//! has no reservation: after a reset or nexus loss under SCSI-2, a power loss without APTPL, or an
+//! operator's CLEAR. Such a write is counted as *exposed*. In persistent mode with APTPL, only a
+//! CLEAR opens the disk.
 //!
-//! Under SCSI-2 the present term counts from the RESERVE that its win rests on: a reset may open the disk again before the node has heard
-//! of its answer.
+//! Under SCSI-2, the current term starts at the winning RESERVE, because a reset may reopen the
+//! disk before the node receives the response.
 //!
-//! Under SCSI-2 an owner that is deposed and does not know it yet may even reserve the disk again after such a reset:
-//! it is *revived*, and what it writes is exposed.
+//! After such a reset, a SCSI-2 owner that does not yet know it was deposed may even reserve the
+//! disk again. That owner is *revived*, and its writes are exposed.
 //!
-//! Where a term began without any barrier (nothing could be sent, and that was said) the settle time stands in
-//! for it, which is best effort: writes of earlier terms are then counted as exposed too.
+//! If a node reports that it could not send any barrier, the settle time is a best-effort
+//! substitute. Writes of earlier terms are then also counted as exposed.
 
 use quorum_core::Instant;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The checker.
+/// The checker for writes by deposed owners.
 #[derive(Default, Debug)]
 pub struct DeposedWrites {
-    /// Terms begun so far.
+    /// Number of terms started so far.
     terms: u64,
-    /// The present term began without a barrier.
+    /// Whether the current term began without a barrier.
     no_barrier: bool,
-    /// Terms whose owner has come back through an open disk (SCSI-2).
+    /// The terms whose deposed owner has reserved an open disk again (SCSI-2).
     revived: BTreeSet<u64>,
-    /// Writes that are under way.
+    /// The writes in flight, by token.
     writes: BTreeMap<u64, Write>,
     /// How many old writes were exposed.
     pub exposed: u64,
@@ -35,39 +36,42 @@ pub struct DeposedWrites {
 #[derive(Clone, Copy, Debug)]
 struct Write {
     term: u64,
-    /// Accepted on an open disk, in this term.
+    /// The term during which an open disk accepted the write.
     open_in: Option<u64>,
     accepted_at: Instant,
-    /// A late RESERVE, or a registration after a power loss without APTPL, let it through.
+    /// Whether a late RESERVE, or a registration after a power loss without APTPL, let the write
+    /// through.
     excused: bool,
-    /// A late REGISTER of its nexus let it through.
+    /// Whether a late REGISTER from the same nexus let the write through.
     let_in: bool,
 }
 
 /// A write that has reached the medium.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Landed {
-    /// Of the present term.
+    /// The write belongs to the current term.
     Present,
-    /// Of an earlier term, through an open disk.
+    /// An earlier term's write landed because the disk was open.
     Exposed,
-    /// Of an earlier term, through the want of any barrier.
+    /// An earlier term's write landed because there was no barrier.
     Unbarred,
-    /// Of an earlier term, through a late REGISTER.
+    /// An earlier term's write landed because of a late REGISTER.
     LetIn,
 }
 
 impl DeposedWrites {
-    /// The present term.
+    /// Returns the current term.
     #[must_use]
     pub const fn term(&self) -> u64 {
         self.terms
     }
 
-    /// A node was told `Held`. Without a `barrier` only the settle time stands between it and older writes.
+    /// Notes that a node received `Held`. Without a `barrier`, only the settle time protects it
+    /// from older writes.
     ///
-    /// `reserved_at`: SCSI-2, when its last RESERVE took effect, or its barrier, where others have eaten an attention of its
-    /// since: what was accepted after that, through a disk that was opened again, counts in this term.
+    /// Under SCSI-2, `reserved_at` is when the node's last RESERVE took effect, or its barrier if
+    /// others have since consumed one of its unit attentions. Writes that a reopened disk accepted
+    /// after that time count as accepted in the new term.
     pub fn held(&mut self, barrier: bool, reserved_at: Option<Instant>) {
         self.terms += 1;
         self.no_barrier = !barrier;
@@ -79,7 +83,7 @@ impl DeposedWrites {
         }
     }
 
-    /// The owner of this term decides on a write; it may not know yet that its term is over.
+    /// Notes that the owner of `term` issued a write, possibly unaware that its term is over.
     pub fn decided(&mut self, token: u64, term: u64) {
         let write = Write {
             term,
@@ -91,7 +95,7 @@ impl DeposedWrites {
         self.writes.insert(token, write);
     }
 
-    /// It was accepted; `open`: while nobody held the disk.
+    /// Notes that the disk accepted a write. `open` means that the disk had no holder.
     pub fn accepted(&mut self, token: u64, open: bool, now: Instant) {
         let terms = self.terms;
         if let Some(write) = self.writes.get_mut(&token) {
@@ -100,36 +104,37 @@ impl DeposedWrites {
         }
     }
 
-    /// SCSI-2: the owner of this term, which is over, has reserved the disk again after a reset had opened it.
-    /// What it writes is exposed. Says whether that is new.
+    /// Notes that the deposed owner of `term` reserved the disk again after a reset (SCSI-2), so
+    /// that its writes are exposed. Returns whether this is the term's first revival.
     pub fn revived(&mut self, term: u64) -> bool {
         self.revived.insert(term)
     }
 
-    /// It may be let in: by a RESERVE of its nexus of which nobody knew any more (SCSI-2), or by a registration after a
-    /// power loss without APTPL. It is exposed.
+    /// Marks a write as exposed, because a forgotten RESERVE from its nexus (SCSI-2) or a
+    /// registration after a power loss without APTPL may let it through.
     pub fn excuse(&mut self, token: u64) {
         if let Some(write) = self.writes.get_mut(&token) {
             write.excused = true;
         }
     }
 
-    /// Persistent mode, several paths: a REGISTER of its nexus of which nobody knew any more has made it a registrant.
+    /// Notes that a forgotten REGISTER made the write's nexus a registrant. Applies to persistent
+    /// mode with several paths.
     pub fn let_in(&mut self, token: u64) {
         if let Some(write) = self.writes.get_mut(&token) {
             write.let_in = true;
         }
     }
 
-    /// It will never land.
+    /// Notes that a write will never land.
     pub fn gone(&mut self, token: u64) {
         self.writes.remove(&token);
     }
 
-    /// It has landed.
+    /// Notes that a write reached the medium, and classifies it.
     ///
     /// # Errors
-    /// When it should not have.
+    /// Fails if the write should not have landed.
     pub fn landed(&mut self, token: u64) -> Result<Landed, String> {
         let Some(write) = self.writes.remove(&token) else {
             return Err(format!("write {token} landed, and nobody decided on it"));

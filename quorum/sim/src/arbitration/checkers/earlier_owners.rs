@@ -1,27 +1,27 @@
-//! A new owner knows until when an earlier one can have proved its ownership: whoever counts from there how long others
-//! go by an earlier owner's word is never too early.
+//! Checks that a new owner knows the latest time at which an earlier owner can have proved
+//! ownership. A wait for earlier leases that starts from this time never ends too soon.
 
 use super::NodeNo;
 use quorum_core::Instant;
 use std::collections::BTreeMap;
 
-/// The checker.
+/// The checker for the time of earlier owners' last proofs.
 #[derive(Default, Debug)]
 pub struct EarlierOwners {
-    /// When each node sent its last clean round that completed.
+    /// The send time of each node's last completed clean round.
     proved: BTreeMap<NodeNo, Instant>,
 }
 
 impl EarlierOwners {
-    /// A clean round has completed that was sent then.
+    /// Notes the completion of a clean round sent at `sent_at`.
     pub fn proved(&mut self, node: NodeNo, sent_at: Instant) {
         self.proved.insert(node, sent_at);
     }
 
-    /// A new owner is told that no earlier one has sent a clean round after `until`.
+    /// Checks a new owner's assumption that no earlier owner sent a clean round after `until`.
     ///
     /// # Errors
-    /// When one has.
+    /// Fails if another node sent a later round.
     pub fn told(&self, node: NodeNo, until: Instant) -> Result<(), String> {
         let later = |(other, sent_at): &(&NodeNo, &Instant)| **other != node && **sent_at > until;
         match self.proved.iter().find(later) {

@@ -1,8 +1,8 @@
-//! A live owner that reaches the disk is never deposed by challengers.
+//! Checks that challengers never depose a live owner that can reach the disk.
 //!
-//! *Live, and reaches the disk*: for as long as a challenge lasts nothing went wrong with it that the inequalities
-//! do not cover. One command may be lost in that time; a second one, a pause, a late timer, a path that is
-//! gone, a disk that lost power or was cleared excuse the loss of the disk.
+//! An owner qualifies if, for the duration of a challenge, it has had no fault beyond what the
+//! timing inequalities cover. They cover one lost command. A second lost command, a pause, a late
+//! timer, a failed path, a power loss or a CLEAR excuses the loss of the disk.
 use super::NodeNo;
 use quorum_core::Instant;
 use std::collections::{BTreeMap, VecDeque};
@@ -11,19 +11,19 @@ use std::time::Duration;
 /// How many lost commands the inequalities cover in one challenge.
 const LOST_COVERED: usize = 1;
 
-/// The checker.
+/// The checker for deposed live owners.
 #[derive(Default, Debug)]
 pub struct LiveOwner {
-    /// For how long trouble excuses.
+    /// How long a fault remains an excuse.
     window: Duration,
     troubles: BTreeMap<NodeNo, Trouble>,
-    /// The last time that something befell the disk.
+    /// The time of the last disk fault.
     disk: Option<Instant>,
     /// SCSI-2: resets within one challenge.
     resets: VecDeque<Instant>,
-    /// This node must stay owner, whatever happens.
+    /// A node that must remain owner regardless of faults.
     pub protected: Option<NodeNo>,
-    /// It is not claimed on such a disk.
+    /// Whether the property is waived for this kind of disk.
     pub void: bool,
 }
 
@@ -34,18 +34,19 @@ struct Trouble {
 }
 
 impl LiveOwner {
-    /// How long a trouble excuses: as long as a challenge can last that it helped.
+    /// Sets how long a fault remains an excuse: the maximum duration of a challenge that could
+    /// benefit from it.
     pub const fn set_window(&mut self, window: Duration) {
         self.window = window;
     }
 
-    /// Something befell a node that the inequalities do not cover.
+    /// Notes a node fault that the inequalities do not cover.
     pub fn trouble(&mut self, now: Instant, node: NodeNo) {
         let trouble = self.troubles.entry(node).or_default();
         trouble.last = trouble.last.max(Some(now));
     }
 
-    /// One of its commands is lost, or answered later than in good times.
+    /// Notes that a node's command was lost or took longer than normal.
     pub fn lost_command(&mut self, now: Instant, node: NodeNo) {
         let lost = &mut self.troubles.entry(node).or_default().lost;
         lost.push_back(now);
@@ -54,12 +55,13 @@ impl LiveOwner {
         }
     }
 
-    /// Something befell the disk, and so every node.
+    /// Notes a disk fault, which affects every node.
     pub fn disk_trouble(&mut self, now: Instant) {
         self.disk = self.disk.max(Some(now));
     }
 
-    /// SCSI-2: the logical unit was reset; more than so many in one challenge are not covered.
+    /// Notes a reset of the logical unit (SCSI-2). More than `covered` resets in one challenge
+    /// count as a disk fault.
     pub fn reset(&mut self, now: Instant, covered: usize) {
         self.resets.push_back(now);
         let recent = |at: &Instant| now.saturating_since(*at) <= self.window;
@@ -71,7 +73,7 @@ impl LiveOwner {
         }
     }
 
-    /// Has everything been well with this node, and with the disk, for as long as a challenge lasts?
+    /// Returns whether the node and the disk have been healthy for the duration of a challenge.
     #[must_use]
     pub fn is_well(&self, now: Instant, node: NodeNo) -> bool {
         if self.void {
@@ -87,17 +89,17 @@ impl LiveOwner {
         })
     }
 
-    /// Has anything befallen the disk lately?
+    /// Returns whether the disk has had a recent fault.
     #[must_use]
     pub fn disk_was_troubled(&self, now: Instant) -> bool {
         self.disk
             .is_some_and(|at| now.saturating_since(at) <= self.window)
     }
 
-    /// An owner has lost the disk, or stopped itself.
+    /// Checks that an owner that lost the disk or stopped itself has an excuse.
     ///
     /// # Errors
-    /// When it was alive and well.
+    /// Fails if the owner was healthy or protected.
     pub fn lost_the_disk(&self, now: Instant, node: NodeNo, how: &str) -> Result<(), String> {
         if self.protected == Some(node) || self.is_well(now, node) {
             Err(format!(

@@ -1,20 +1,18 @@
-//! What must hold after each step: one checker for each property, each in a file of its own.
+//! The properties checked after every step, with one checker per module.
 //!
-//! | file | property |
-//! |---|---|
-//! | [`one_owner`] | one `Owner` at a time among nodes whose clock runs |
-//! | [`deposed_writes`] | a deposed node's write never reaches the medium outside an open window |
-//! | [`live_owner`] | a live owner that reaches the disk is never deposed by challengers |
-//! | [`own_key`] | the key of a live owner is never absent |
-//! | [`acknowledged`] | nothing acknowledged is lost from the log across owners |
-//! | [`self_stop`] | nobody goes on past its proof |
-//! | [`takes`] | a take is never instant, never a guess, and never of what was not allowed |
-//! | [`earlier_owners`] | a new owner knows until when an earlier one can have proved its ownership |
-//! | [`terms`] | what is told of a term is true: held, barred, fed |
-//! | [`progress`] | after healing somebody owns the disk within the bound of the solver |
+//! * [`one_owner`]: there is at most one `Owner` among the nodes whose clocks run.
+//! * [`deposed_writes`]: a deposed node's write reaches the medium only through an open disk.
+//! * [`live_owner`]: challengers never depose a live owner that can reach the disk.
+//! * [`own_key`]: a live owner's key is always registered.
+//! * [`acknowledged`]: no acknowledged record is lost when the owner changes.
+//! * [`self_stop`]: no owner continues after its proof expires.
+//! * [`takes`]: a node never takes the disk instantly, on a guess, or against policy.
+//! * [`earlier_owners`]: a new owner knows the latest possible time of an earlier owner's proof.
+//! * [`terms`]: a term's events are truthful about the reservation, the barrier and feeding.
+//! * [`progress`]: once faults end, a node owns the disk within the solver's time limit.
 //!
-//! A checker is told what happened, in plain values and in the world's time, and answers with what is wrong. It
-//! knows neither the world nor the machines, so that whoever watches real processes can ask the same ones.
+//! A checker receives events as plain values in world time, and returns violations. It depends on
+//! neither the world nor the machines, so tests of real processes can use it too.
 
 pub mod acknowledged;
 pub mod deposed_writes;
@@ -35,33 +33,33 @@ use std::fmt;
 /// A node, by its number.
 pub type NodeNo = u8;
 
-/// What must hold.
+/// A checked property.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Property {
     /// One `Owner` at a time.
     OneOwner,
-    /// No write of a deposed node.
+    /// No write of a deposed node lands.
     DeposedWrites,
     /// A live owner is never deposed.
     LiveOwner,
-    /// Its key is never absent.
+    /// A live owner's key is always registered.
     OwnKey,
     /// Nothing acknowledged is lost.
     Acknowledged,
-    /// Nobody goes on past its proof.
+    /// No owner continues after its proof expires.
     SelfStop,
-    /// No take is instant, or a guess.
+    /// A node never takes the disk instantly or on a guess.
     Takes,
-    /// What is told of a term is true.
+    /// The events reported about a term are truthful.
     Terms,
-    /// A new owner knows when the earlier ones ended.
+    /// A new owner knows when the earlier terms ended.
     EarlierOwners,
-    /// Somebody owns the disk after healing.
+    /// A node owns the disk after faults end.
     Progress,
 }
 
 impl Property {
-    /// The name in reports.
+    /// Returns the name used in reports.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -82,11 +80,11 @@ impl Property {
 /// A property that did not hold.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
-    /// Which.
+    /// The violated property.
     pub property: Property,
-    /// When it was seen, in the world's time.
+    /// The world time at which the violation was detected.
     pub at: Instant,
-    /// What was seen.
+    /// A description of the violation.
     pub what: String,
 }
 
@@ -99,9 +97,9 @@ impl fmt::Display for Violation {
 /// All checkers that watch a world while it runs.
 #[derive(Default, Debug)]
 pub struct Checkers {
-    /// What did not hold.
+    /// The violations found so far.
     pub violations: Vec<Violation>,
-    /// The time of what is being told.
+    /// The time of the event being checked.
     pub now: Instant,
     /// See [`one_owner`].
     pub one_owner: one_owner::OneOwner,
@@ -120,7 +118,7 @@ pub struct Checkers {
 }
 
 impl Checkers {
-    /// Keeps what a checker found.
+    /// Records a violation if `found` is an error.
     pub fn hold(&mut self, property: Property, found: Result<(), String>) {
         if let Err(what) = found {
             let at = self.now;

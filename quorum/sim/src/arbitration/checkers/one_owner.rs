@@ -1,16 +1,17 @@
-//! One `Owner` at a time among nodes whose clock runs.
+//! Checks that there is at most one `Owner` among the nodes whose clocks run.
 //!
-//! A node *acts* as owner from `Owner` until it has stopped what the disk cannot fence: at the latest the stop time
-//! after its proof ran out, which it knows by itself. When a node is told `Owner`, nobody else may act any more.
+//! A node *acts* as owner from `Owner` until it has stopped everything that the disk cannot fence.
+//! That takes at most the stop time after its proof expires, which the node detects locally. When a
+//! node receives `Owner`, no other node may still be acting.
 //!
-//! A node whose clock stood still is left out until it has proved its ownership by a read that was sent after its
-//! clock went on: nothing in the node can know that the time passed, and there only the disk fences.
+//! A node whose clock stopped is exempt until it proves ownership with a read sent after the clock
+//! resumed. Such a node cannot know that time has passed, so only the disk fences it.
 
 use super::NodeNo;
 use quorum_core::Instant;
 use std::collections::BTreeMap;
 
-/// The checker.
+/// The checker for concurrent owners.
 #[derive(Default, Debug)]
 pub struct OneOwner {
     acting: BTreeMap<NodeNo, Acting>,
@@ -18,18 +19,18 @@ pub struct OneOwner {
 
 #[derive(Clone, Copy, Debug)]
 struct Acting {
-    /// When all that it started is stopped, if it proves nothing more.
+    /// The time by which the node's workload has stopped, unless the node renews its proof.
     until: Instant,
-    /// Its clock stood since its last proof.
+    /// Whether the node's clock has stopped since its last proof.
     clock_stood: bool,
 }
 
 impl OneOwner {
-    /// A node is told `Owner`; unless it proves its ownership anew, all that it starts is stopped at `until`.
-    /// `fresh`: its clock has not stood since that proof.
+    /// Notes that a node received `Owner`. Its workload stops by `until` unless it renews its
+    /// proof. `fresh` means that its clock has not stopped since that proof.
     ///
     /// # Errors
-    /// When another one acts still.
+    /// Fails if another node still acts as owner.
     pub fn told_owner(
         &mut self,
         now: Instant,
@@ -45,11 +46,11 @@ impl OneOwner {
         if fresh { self.alone(now, node) } else { Ok(()) }
     }
 
-    /// An acting owner has proved its ownership. `fresh`: by a read that was sent while its clock ran without a
-    /// break.
+    /// Notes that an acting owner renewed its proof. `fresh` means that its clock has run without
+    /// interruption since it sent the read.
     ///
     /// # Errors
-    /// When another one acts too.
+    /// Fails if another node also acts as owner.
     pub fn proved(
         &mut self,
         now: Instant,
@@ -68,26 +69,26 @@ impl OneOwner {
         self.alone(now, node)
     }
 
-    /// Its clock has stopped: what it knows of time is void.
+    /// Notes that a node's clock stopped, which invalidates its deadlines.
     pub fn clock_stops(&mut self, node: NodeNo) {
         if let Some(acting) = self.acting.get_mut(&node) {
             acting.clock_stood = true;
         }
     }
 
-    /// It stops; all that it started has ended at `until`.
+    /// Notes that a node is stopping, and that its workload terminates by `until`.
     pub fn stops(&mut self, node: NodeNo, until: Instant) {
         if let Some(acting) = self.acting.get_mut(&node) {
             acting.until = acting.until.min(until);
         }
     }
 
-    /// It is dead, and all that it started with it.
+    /// Notes that a node died along with its workload.
     pub fn dies(&mut self, node: NodeNo) {
         self.acting.remove(&node);
     }
 
-    /// Whether this node and another one both act as owner, whatever their clocks did.
+    /// Returns whether `node` and another node both act as owner, regardless of stopped clocks.
     pub(crate) fn has_rival(&self, now: Instant, node: NodeNo) -> bool {
         let acts = |acting: &Acting| acting.until > now || acting.clock_stood;
         let mut all = self.acting.iter();

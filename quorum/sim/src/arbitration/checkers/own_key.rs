@@ -1,21 +1,21 @@
-//! The key of a live owner is never absent, and holds.
+//! Checks that a live owner's key stays registered and holds the reservation.
 //!
-//! Two rules, both looked at after each command that took effect:
-//! * a command of the owner itself, however late it takes effect, never takes away its own key;
-//! * nobody's command takes away the key of an owner with whom everything is well.
+//! Two rules are checked after each command that takes effect:
+//! * An owner's command never removes the owner's key, however late it takes effect.
+//! * No command removes the key of a healthy owner.
 
 use super::NodeNo;
 
-/// The checker.
+/// The checker for the owner's key.
 #[derive(Default, Debug)]
 pub struct OwnKey;
 
 impl OwnKey {
-    /// A command of `by` has taken effect; before it the key of the owner was there and held. `well`: as
-    /// [`super::live_owner::LiveOwner::is_well`] says of the owner.
+    /// Checks a command from `by` that took effect while the owner's key held the reservation.
+    /// `well` is the result of [`super::live_owner::LiveOwner::is_well`] for the owner.
     ///
     /// # Errors
-    /// When the key is gone, and must not be.
+    /// Fails if the command wrongly removed the key.
     pub fn after_effect(
         &self,
         by: NodeNo,

@@ -1,22 +1,25 @@
-//! After healing somebody owns the disk, within the bound that the solver predicted (L1).
+//! Checks that, once faults end, a node owns the disk within the time that the solver predicted
+//! (L1).
 //!
-//! The bound counts from the moment at which nothing goes wrong any more and every node contends: an owner that
-//! cannot prove its ownership stops itself within s, and then the takeover of [`Times::takeover_at_most`] begins, all of it by
-//! clocks that may run too slowly.
+//! The time starts when all faults have ended and every node contends. An owner that cannot prove
+//! ownership stops itself within the self-stop age s, and the takeover then needs up to
+//! [`Times::takeover_at_most`]. Both are measured by clocks that may run slow.
 
 use quorum_core::Instant;
 use quorum_core::times::Times;
 use std::time::Duration;
 
-/// How long healing takes at most.
+/// Returns the maximum time from the end of faults until there is an owner.
 #[must_use]
 pub fn bound(times: &Times, nodes: u32) -> Duration {
     let predicted = times.self_stop + times.takeover_at_most(nodes.saturating_sub(1));
     predicted + predicted * times.drift_ppm / 1_000_000 * 2
 }
 
+/// Returns how long it took until a node became `Owner`.
+///
 /// # Errors
-/// When nobody has been `Owner` by then, or it took longer than the bound.
+/// Fails if no node became `Owner` within `bound`.
 pub fn check(
     healed_at: Instant,
     owner_at: Option<Instant>,

@@ -1,19 +1,19 @@
-//! Nobody goes on past its proof: an owner whose last clean round is as old as the self-stop age has stopped
-//! itself before it does anything else.
+//! Checks that no owner continues after its proof expires. Once its last clean round reaches the
+//! self-stop age, an owner must stop before doing anything else.
 
 use super::NodeNo;
 use quorum_core::Instant;
 
-/// The checker.
+/// The checker for self-stop.
 #[derive(Default, Debug)]
 pub struct SelfStop;
 
 impl SelfStop {
-    /// A machine has been driven; `owns`: it says that it owns the disk, by its own clock at `shows`, with its
-    /// ownership proved until then.
+    /// Checks a machine after it has handled an input. `owns` is whether it claims ownership.
+    /// `shows` is its local time, and `proved_until` is the expiry of its proof.
     ///
     /// # Errors
-    /// When its proof is over.
+    /// Fails if the machine claims ownership with an expired proof.
     pub fn after_input(
         &self,
         node: NodeNo,

@@ -1,13 +1,17 @@
-//! A take is never instant, never a guess, and never of what the operator has not allowed (design, "A take is never instant",
-//! "Foreign keys", "Power loss", "SCSI-2 challenge").
+//! Checks that a node never takes the disk instantly, on a guess, or against the operator's policy
+//! (design: "A take is never instant", "Foreign keys", "Power loss", "SCSI-2 challenge").
 //!
-//! Each rule is told from what a node has seen and sent, by its own clock, and knows nothing of how a machine decides:
-//! * a disk that shows foreign keys, or cannot keep reservations through a power loss, or has a holder that must be left
-//!   alone, is not registered on without the operator's word;
-//! * PREEMPT and RESERVE follow a whole wait from the GOOD of the last REGISTER, or a parked mark that names the holder,
-//!   and a look that shows one's own key, the noted holder, and nothing foreign;
-//! * an owner takes its disk again only after a reset, never after a preemption, and with the epoch still its own;
-//! * SCSI-2: RESERVE follows a whole wait without a conflict, a reset, a gap in the polling, or a poll without an answer.
+//! The rules use only a node's commands, responses and local time, and are independent of how the
+//! machine decides:
+//! * Without the operator's permission, a node does not register on a disk that has foreign keys,
+//!   cannot keep reservations through a power loss, or has a holder that must not be preempted.
+//! * PREEMPT and RESERVE require either a full wait after the last REGISTER returned GOOD, or a
+//!   parked mark that names the holder. They also require a read that shows the node's own key, the
+//!   noted holder, and no foreign key.
+//! * An owner retakes its disk only after a reset, never after a preemption, and only if the epoch
+//!   is still its own.
+//! * Under SCSI-2, RESERVE requires a full wait with no conflict, reset, polling gap or unanswered
+//!   poll.
 
 use quorum_core::Instant;
 use quorum_core::arbitration::{ClusterTag, Config, KeyOwner, ParkedMark};
@@ -15,25 +19,25 @@ use scsi::reservation::{
     Answer, Attention, AttentionKind, Exchange, Key, PersistentState, Reply, Support, Verb,
 };
 
-/// What one process has seen and sent. Times are by its own clock.
+/// The observed commands and responses of one process. All times are local.
 #[derive(Clone, Default, Debug)]
 pub struct Seen {
-    /// The state that was read last: holder, one's own key, foreign keys.
+    /// The last state read from the disk.
     look: Option<Look>,
-    /// The first state that was read behind the last REGISTER.
+    /// The holder in the first state read after the last REGISTER.
     noted: Option<Option<Key>>,
-    /// When the last REGISTER was answered GOOD, and the key.
+    /// When the last REGISTER returned GOOD, and its key.
     registered: Option<(Instant, Key)>,
-    /// PTPL_A was read as 1 since.
+    /// Whether PTPL_A was read as 1 since the last REGISTER.
     aptpl_active: bool,
     aptpl_incapable: bool,
-    /// The parked mark that was read since.
+    /// The holder named by the parked mark, if read since the last REGISTER.
     mark: Option<Key>,
-    /// Attentions since the last clean round.
+    /// Whether a reset attention has arrived since the last clean round; likewise `preempted`.
     reset: bool,
     preempted: bool,
     epoch_ours: Option<bool>,
-    /// A command came to no definite end, or was refused, since it began to contend.
+    /// Whether a command was refused or had an unknown outcome since the node began to contend.
     unsure: bool,
     spc2: Spc2Wait,
 }
@@ -45,19 +49,19 @@ struct Look {
     foreign: bool,
 }
 
-/// SCSI-2: the wait that runs.
+/// The SCSI-2 challenge wait in progress.
 #[derive(Clone, Default, Debug)]
 struct Spc2Wait {
     since: Option<Instant>,
-    /// What has made it void.
+    /// Why the wait is invalid, if it is.
     void: Option<&'static str>,
     polled_at: Option<Instant>,
-    /// One's own reset, whose attention has not been drained.
+    /// Whether the unit attention from the node's own reset is still pending.
     undrained: bool,
 }
 
 impl Seen {
-    /// A command came back.
+    /// Records the response to a command.
     pub fn answered(
         &mut self,
         config: &Config,
@@ -150,7 +154,7 @@ impl Seen {
         }
     }
 
-    /// It contends anew, from a look.
+    /// Notes that the node starts contending again, from a fresh read of the state.
     pub fn contends(&mut self) {
         self.registered = None;
         self.noted = None;
@@ -159,44 +163,45 @@ impl Seen {
         self.unsure = false;
     }
 
-    /// The holder that it noted has parked: nobody defends, and nobody need wait for a turn.
+    /// Returns whether the noted holder has parked, so that no node defends or has to wait its
+    /// turn.
     #[must_use]
     pub fn is_parked(&self) -> bool {
         self.mark.is_some() && self.noted == Some(self.mark)
     }
 
-    /// The key that it has registered since it began to contend.
+    /// Returns the key registered since the node began to contend.
     #[must_use]
     pub fn key(&self) -> Option<Key> {
         self.registered.map(|(_, key)| key)
     }
 
-    /// All that it has sent since then has come to a definite end.
+    /// Returns whether every command since the node began to contend had a definite outcome.
     #[must_use]
     pub const fn is_sure(&self) -> bool {
         !self.unsure
     }
 
-    /// The mark was read.
+    /// Records a read of the parked mark.
     pub fn read_mark(&mut self, mark: Option<ParkedMark>) {
         self.mark = mark.map(|mark| mark.holder);
     }
 
-    /// The epoch was read.
+    /// Records a read of the epoch.
     pub const fn read_epoch(&mut self, ours: bool) {
         self.epoch_ours = Some(ours);
     }
 
-    /// A round was clean.
+    /// Records a clean round.
     pub const fn proved(&mut self) {
         self.reset = false;
         self.preempted = false;
     }
 
-    /// SCSI-2: a wait begins.
+    /// Records the start of a SCSI-2 wait.
     ///
     /// # Errors
-    /// When the attention of one's own reset was not drained before.
+    /// Fails if the node has not drained the unit attention from its own reset.
     pub fn waits(&mut self, now: Instant) -> Result<(), String> {
         let undrained = self.spc2.undrained;
         self.spc2 = Spc2Wait {
@@ -210,10 +215,10 @@ impl Seen {
         Ok(())
     }
 
-    /// It registers, for the first time since it has looked.
+    /// Checks the node's first REGISTER after reading the state.
     ///
     /// # Errors
-    /// When it must not.
+    /// Fails if the node is not allowed to register.
     pub fn registers(&self, config: &Config) -> Result<(), String> {
         let policy = config.policy;
         let Some(look) = &self.look else {
@@ -234,10 +239,10 @@ impl Seen {
         Ok(())
     }
 
-    /// It sends PREEMPT or RESERVE, to take the disk.
+    /// Checks a PREEMPT or RESERVE that is sent to take the disk.
     ///
     /// # Errors
-    /// When it must not.
+    /// Fails if the node is not allowed to take the disk.
     pub fn takes(
         &self,
         config: &Config,
@@ -270,10 +275,10 @@ impl Seen {
         Ok(())
     }
 
-    /// An owner that has lost its key registers again, to take its disk again.
+    /// Checks the REGISTER with which an owner that lost its key starts a retake.
     ///
     /// # Errors
-    /// When it must not.
+    /// Fails if the owner was preempted or saw no reset.
     pub fn takes_again(&self) -> Result<(), String> {
         if self.preempted {
             return Err("takes again after a preemption".into());
@@ -284,10 +289,10 @@ impl Seen {
         Ok(())
     }
 
-    /// It has taken its disk again.
+    /// Checks a completed retake.
     ///
     /// # Errors
-    /// When the epoch was not seen to be its own.
+    /// Fails if the owner did not verify that the epoch is still its own.
     pub fn taken_again(&mut self, config: &Config) -> Result<(), String> {
         if config.policy.has_log && self.epoch_ours.take() != Some(true) {
             return Err("took again, and the epoch was another's".into());
@@ -295,10 +300,10 @@ impl Seen {
         Ok(())
     }
 
-    /// SCSI-2: it sends RESERVE, to take the disk.
+    /// Checks a SCSI-2 RESERVE that is sent to take the disk.
     ///
     /// # Errors
-    /// When it must not.
+    /// Fails if the node has not completed a valid wait.
     pub fn reserves(&self, config: &Config, now: Instant) -> Result<(), String> {
         if config.policy.others_are_down {
             return Ok(());
@@ -312,7 +317,7 @@ impl Seen {
         })
     }
 
-    /// It lost to a holder with its own number, which has removed its key.
+    /// Returns whether the node's key was removed by a holder with the same node number.
     #[must_use]
     pub fn lost_to_a_copy(&self, cluster: ClusterTag, config: &Config) -> bool {
         let Some((_, own)) = self.registered else {

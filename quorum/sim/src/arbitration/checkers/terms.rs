@@ -1,29 +1,31 @@
-//! What is told of a term is true: it begins with a disk that is held, behind a barrier, and ends when its owner has seen
-//! that it is over, or when nobody feeds it any more.
+//! Checks that a term's events are truthful. A term begins with the disk held, after a barrier. It
+//! ends when the owner sees that it is over, or is no longer fed.
 //!
-//! Each function is told what is true of the world, and what a node has just said or done.
+//! Each function compares the actual state of the world with a node's latest event or action.
 
 use quorum_core::Instant;
 use quorum_core::arbitration::BarrierKind;
 use std::time::Duration;
 
-/// What stood between a take and its term.
+/// The steps between taking the disk and the start of the term.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Win {
-    /// The barrier that was told last, and when, by the node's clock.
+    /// The last reported barrier, and its local time.
     pub barrier: Option<(BarrierKind, Instant)>,
-    /// A registration was removed since; SCSI-2: a reset was met since, or a command came to no definite end.
+    /// Whether a registration was removed after the barrier. Under SCSI-2, whether a reset or a
+    /// command with unknown outcome followed the barrier.
     pub swept: bool,
-    /// SCSI-2: when the last RESERVE was sent that was answered GOOD.
+    /// The send time of the last RESERVE that returned GOOD (SCSI-2).
     pub reserved_at: Option<Instant>,
-    /// When `Held` was told.
+    /// When `Held` was reported.
     pub held_at: Option<Instant>,
 }
 
-/// A node is told `Held`, in persistent mode.
+/// Checks a `Held` event in persistent mode.
 ///
 /// # Errors
-/// When the disk is not held by a nexus of this node under this term's key, or its persistence is off.
+/// Fails unless one of the node's nexuses holds the disk under this term's key, with persistence
+/// enabled.
 pub fn held(holds: bool, persists: bool) -> Result<(), String> {
     if !holds {
         return Err("was told Held, and does not hold the disk".into());
@@ -34,10 +36,11 @@ pub fn held(holds: bool, persists: bool) -> Result<(), String> {
     Ok(())
 }
 
-/// A node is told `Held` at this point of its clock: was the barrier one?
+/// Checks that a valid barrier preceded a `Held` event at local time `now`.
 ///
 /// # Errors
-/// When registrations were removed behind it, or it was none and the settle time is not over.
+/// Fails if registrations were removed after the barrier, or if there was no barrier and the settle
+/// time has not elapsed.
 pub fn barrier(win: &Win, now: Instant, settle: Duration) -> Result<(), String> {
     match win.barrier {
         Some((BarrierKind::SettleOnly, at)) if now.saturating_since(at) < settle => {
@@ -53,10 +56,10 @@ pub fn barrier(win: &Win, now: Instant, settle: Duration) -> Result<(), String> 
     }
 }
 
-/// SCSI-2: a command of a win is sent.
+/// Checks a command sent while completing a SCSI-2 win.
 ///
 /// # Errors
-/// When the RESERVE that it rests on is as old as the self-stop age.
+/// Fails if the winning RESERVE has reached the self-stop age.
 pub fn win_goes_on(win: &Win, now: Instant, self_stop: Duration) -> Result<(), String> {
     match win.reserved_at {
         Some(at) if now.saturating_since(at) >= self_stop => {
@@ -66,10 +69,10 @@ pub fn win_goes_on(win: &Win, now: Instant, self_stop: Duration) -> Result<(), S
     }
 }
 
-/// SCSI-2: a node is told `Owner`; its last proof was sent then.
+/// Checks an `Owner` event under SCSI-2.
 ///
 /// # Errors
-/// When that was before the settle time was over.
+/// Fails if the last proof was sent before the settle time had elapsed.
 pub fn owner(win: &Win, proof_sent_at: Instant, settle: Duration) -> Result<(), String> {
     match win.held_at {
         Some(at) if proof_sent_at.saturating_since(at) < settle => {
@@ -79,11 +82,11 @@ pub fn owner(win: &Win, proof_sent_at: Instant, settle: Duration) -> Result<(), 
     }
 }
 
-/// An owner goes on at this point; whoever it serves said then that it is alive. `longest`: a round that begins just
-/// within the self-stop age proves for that long once more.
+/// Checks that an active owner was fed recently. `longest` must allow for a round that starts just
+/// within the self-stop age and extends the proof by that age again.
 ///
 /// # Errors
-/// When it has defended for somebody who has been silent for longer.
+/// Fails if the owner has not been fed for more than `longest`.
 pub fn fed(now: Instant, fed_at: Instant, longest: Duration) -> Result<(), String> {
     let silent = now.saturating_since(fed_at);
     if silent > longest {

@@ -1,30 +1,36 @@
-//! Every schedule of a small world: the shipped machines and the real rule book of the disk, as a state and the actions
-//! that are possible in it. A model checker walks through all of them; this module knows none.
+//! A small world for model checking: the production machines and the disk's reference model,
+//! expressed as a state and its enabled actions. This module does not depend on a particular model
+//! checker.
 //!
-//! Time is the order of deadlines: it goes in ticks, and a tick is possible only when nothing is due any more. A
-//! command takes effect, and is answered, at any point within one tick (the round trip of the times); timers come
-//! on time; clocks are right. States are normalised to now = 0 and without PRGENERATION.
+//! Time only orders deadlines. It advances in ticks, and only when nothing is due. A command takes
+//! effect and completes at any point within one tick, the configured round trip. Timers are
+//! punctual and clocks are exact. States are normalized to now = 0, without PRGENERATION.
 //!
-//! What may go wrong, as often as the [`Scope`] says: a command is lost before or after its effect, or takes effect at any
-//! later point; a node is paused at any point, for up to a challenge wait and two ticks, or dies, and is born again on its nexus.
-//! An owner writes once a term; its write is in its host, then in the target, each for any time.
+//! The [`Scope`] limits the number of faults. A command may be lost before or after its effect, or
+//! take effect at any later time. A node may pause at any point for up to a challenge wait plus two
+//! ticks, or die and restart on the same nexus. An owner writes once per term, and the write may
+//! wait for any time in the host and then in the target.
 //!
-//! What bounds the world: the number of faults, and of the keys that each node may send (SCSI-2: of its takes).
-//! What is checked in every state: one owner, its key, no deposing of a live one, and no write of a deposed one, as in
-//! [`crate::arbitration::checkers`].
+//! The state space is bounded by the number of faults and of keys per node (under SCSI-2, of
+//! takes). As in [`crate::arbitration::checkers`], every state is checked for a single owner, the
+//! owner's key, no deposed live owner, and no write by a deposed owner.
 //!
-//! How far it goes (`cargo run --release --package quorum-sim --example exhaustive -- 24000000 [MODE NODES FAULTS KEYS]`; one key a
-//! process):
+//! These results use one key per process:
 //!
-//! | world | different states | |
+//! ```sh
+//! cargo run --release --package quorum-sim --example exhaustive -- \
+//!     24000000 [MODE NODES FAULTS KEYS]
+//! ```
+//!
+//! | world | distinct states | result |
 //! |---|---|---|
 //! | persistent, 2 nodes, no fault | 69,193 | exhausted, depth 85 |
 //! | persistent, 2 nodes, 1 fault | 5,303,810 | exhausted, depth 124 |
 //! | SCSI-2, 2 nodes, no fault | 2,611,883 | exhausted within 40 ticks, depth 139 |
-//! | SCSI-2, 2 nodes, 1 fault | 3,361,033 of 8,000,000 generated | searched to depth 54, **not** exhausted |
+//! | SCSI-2, 2 nodes, 1 fault | 3,361,033 of 8,000,000 generated | **not** exhausted, depth 54 |
 //!
-//! Persistent worlds have no end in time but that of their keys; SCSI-2 knows no keys, and ends with its ticks, so that alike
-//! states at other ticks are different ones. What is beyond is left to the random worlds.
+//! Persistent worlds end only when their keys run out. SCSI-2 has no keys and needs a tick limit,
+//! so otherwise equal states at different ticks are distinct. The random worlds cover larger cases.
 
 mod normal;
 mod traffic;
@@ -41,31 +47,33 @@ use scsi::wire::cdb::Command;
 use scsi::wire::transport_id::TransportId;
 use std::time::Duration;
 
-/// How long a tick is: so long that what a machine remembers of the past ends after few of them.
+/// The length of a tick, chosen so that a machine's memory of past events expires within a few
+/// ticks.
 pub const TICK: Duration = Duration::from_secs(100);
 
 const fn ticks(count: u32) -> Duration {
     Duration::from_secs(100 * count as u64)
 }
 
-/// How large the world is.
+/// The limits of the explored world.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Scope {
     /// The protocol.
     pub mode: Mode,
-    /// How many contenders.
+    /// Number of contenders.
     pub nodes: usize,
-    /// How many faults in all.
+    /// Maximum total number of faults.
     pub faults: u8,
     /// How many keys each process may send, and how many processes each node may have.
     pub keys: u32,
-    /// SCSI-2: how many ticks may pass; persistent worlds end with their keys.
+    /// The tick limit under SCSI-2. Persistent worlds end when their keys run out.
     pub ticks_max: u32,
-    /// All on, but where it is tried whether something is found.
+    /// The enabled guards: all, except in tests that expect a violation.
     pub guards: Guards,
 }
 
-/// The times of these worlds: one tick is the round trip. In its fewest ticks every inequality holds.
+/// Returns the timings with the fewest ticks that satisfy every inequality. A round trip is one
+/// tick.
 #[must_use]
 pub fn times(mode: Mode) -> Times {
     let times = Times {
@@ -92,7 +100,7 @@ pub fn times(mode: Mode) -> Times {
     }
 }
 
-/// The world at one point.
+/// One state of the world.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct World {
     unit: LogicalUnit,
@@ -100,9 +108,9 @@ pub struct World {
     commands: Vec<Sent>,
     writes: Vec<Write>,
     faults_left: u8,
-    /// Since the beginning, up to [`Scope::ticks_max`]; only where that bounds the world.
+    /// Elapsed ticks, up to [`Scope::ticks_max`]. Counted only where that limit applies.
     ticks: u32,
-    /// Terms that are known still, youngest last: whose they are.
+    /// Number of terms started so far.
     terms: u8,
     /// A property that did not hold.
     violated: Option<&'static str>,
@@ -114,12 +122,12 @@ struct Node {
     /// The machine's clock.
     now: Instant,
     lives_left: u32,
-    /// For how many ticks it may be paused still.
+    /// While the node is paused, the maximum number of ticks until it resumes.
     paused: Option<u32>,
     inbox: Vec<Input>,
     owner: bool,
     held: bool,
-    /// Something went wrong with it in this term, or a command of it was lost.
+    /// Whether a fault in this term excuses the node's loss of the disk.
     troubled: bool,
     key: Option<Key>,
     proved_until: Instant,
@@ -127,7 +135,7 @@ struct Node {
     may_write: bool,
 }
 
-/// A command on its way.
+/// A command in flight.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 struct Sent {
     node: usize,
@@ -138,7 +146,7 @@ struct Sent {
     fate: Fate,
 }
 
-/// Verbs have no order of their own; their words have.
+/// A `Verb` ordered by its debug text, because `Verb` does not implement `Ord`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct OrdVerb(Verb);
 
@@ -156,13 +164,13 @@ impl Ord for OrdVerb {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum Fate {
-    /// On its way to the disk.
+    /// The command is on its way to the disk.
     Going,
-    /// Performed; this comes back.
+    /// The command was executed, and this response is on its way back.
     Coming(Box<Exchange>),
-    /// Lost: its sender hears so at its bound.
+    /// The command was lost, and will time out.
     Lost,
-    /// Its sender has given it up, or will; it takes effect at any point.
+    /// The command has timed out or will, but may still take effect at any time.
     Late,
 }
 
@@ -186,32 +194,32 @@ struct Write {
     open: bool,
 }
 
-/// What may happen next.
+/// A transition of the world.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Action {
     /// A tick of time passes.
     Tick,
-    /// A process of this node begins.
+    /// This node's process starts.
     Start(usize),
     /// A timer of this node is due.
     Timer(usize),
     /// This command takes effect.
     Effect(usize),
-    /// This command's answer arrives.
+    /// This command's response arrives.
     Answer(usize),
-    /// The sender hears that this command came to no end.
+    /// This command times out.
     TimeOut(usize),
-    /// Fault: it is lost before it takes effect.
+    /// Fault: this command is lost before it takes effect.
     LoseRequest(usize),
-    /// Fault: its answer is lost.
+    /// Fault: this command's response is lost.
     LoseReply(usize),
-    /// Fault: it will take effect at any later point.
+    /// Fault: this command takes effect at an arbitrary later time.
     BeLate(usize),
-    /// Fault: this node does nothing from now on.
+    /// Fault: this node pauses.
     Pause(usize),
-    /// It goes on.
+    /// This node resumes.
     Resume(usize),
-    /// Fault: it dies.
+    /// Fault: this node dies.
     Die(usize),
     /// An owner writes.
     Write(usize),
@@ -222,7 +230,7 @@ pub enum Action {
 }
 
 impl World {
-    /// Nothing has happened yet.
+    /// Creates the initial state.
     #[must_use]
     pub fn new(scope: &Scope) -> Self {
         let node = Node {
@@ -240,7 +248,7 @@ impl World {
             may_write: false,
         };
         let mut unit = LogicalUnit::new(UnitConfig::default());
-        // They have all been seen: no attention waits for anybody.
+        // Introduce every nexus to the unit, so that no unit attention is pending.
         let mut media = MemoryMedia::new();
         for index in 0..scope.nodes {
             unit.execute(
@@ -262,19 +270,19 @@ impl World {
         }
     }
 
-    /// The property that did not hold.
+    /// Returns the violated property, if any.
     #[must_use]
     pub const fn violated(&self) -> Option<&'static str> {
         self.violated
     }
 
-    /// Does some node own the disk?
+    /// Returns whether any node owns the disk.
     #[must_use]
     pub fn has_owner(&self) -> bool {
         self.nodes.iter().any(|node| node.owner)
     }
 
-    /// What is under way, and where each machine stands, for a person who reads a trace.
+    /// Describes each machine's stage and the commands in flight, for traces.
     #[must_use]
     pub fn under_way(&self) -> Vec<String> {
         let nodes = self.nodes.iter().enumerate().map(|(index, node)| {
@@ -305,7 +313,7 @@ impl World {
         nodes.chain(commands).collect()
     }
 
-    /// What may happen next.
+    /// Returns the actions enabled in this state.
     #[must_use]
     pub fn actions(&self, scope: &Scope) -> Vec<Action> {
         let mut actions = Vec::new();
@@ -371,7 +379,7 @@ impl World {
         actions
     }
 
-    /// A tick passes only when nothing is due any more.
+    /// Returns whether time may advance, which requires that nothing is due.
     fn may_tick(&self, scope: &Scope) -> bool {
         let bounded = self.ticks >= scope.ticks_max;
         let due = self.nodes.iter().any(|node| {
@@ -386,7 +394,7 @@ impl World {
         !bounded && !due && !late && !idle
     }
 
-    /// The world after this.
+    /// Returns the state after `action`.
     #[must_use]
     pub fn after(&self, action: Action, scope: &Scope) -> Self {
         let mut world = self.clone();
@@ -441,7 +449,7 @@ impl World {
     }
 
     fn tick(&mut self, scope: &Scope) {
-        // Where it bounds nothing it would only tell alike states apart.
+        // Without a tick limit, the count would only make equivalent states differ.
         self.ticks += u32::from(scope.mode == Mode::Spc2);
         for command in &mut self.commands {
             command.ticks += 1;
@@ -453,7 +461,7 @@ impl World {
             }
         }
         for index in 0..self.nodes.len() {
-            // Whoever is served is alive.
+            // The application is healthy and feeds its arbiter.
             if self.nodes[index].paused.is_none() {
                 self.give(index, Input::Fed);
             }
@@ -464,7 +472,7 @@ impl World {
 
     fn start(&mut self, index: usize, scope: &Scope) {
         let life = scope.keys.min(2) - self.nodes[index].lives_left;
-        // The session is re-instated: nothing of the old process is under way as data.
+        // Session reinstatement discards the old process's data writes.
         if life > 0 {
             self.writes.retain(|write| write.node != index);
             self.unit.nexus_loss(&nexus(index));
@@ -492,7 +500,7 @@ impl World {
         node.key = None;
         node.proved_until = node.now;
         for command in self.commands.iter_mut().filter(|one| one.node == index) {
-            // What is under way is under way still; nobody hears of it.
+            // Commands stay in flight, but their responses have no recipient.
             command.id = None;
             if command.fate == Fate::Going {
                 command.fate = Fate::Late;
@@ -506,7 +514,7 @@ impl World {
         let node = &mut self.nodes[index];
         node.paused = None;
         let arrived = std::mem::take(&mut node.inbox);
-        // A timer is late: its driver tells that first, and no lateness is allowed here.
+        // The driver reports a late timer as a stall first, and this model tolerates no lateness.
         let late = node.deadline().is_some_and(|at| at < node.now);
         self.give(index, if late { Input::Stalled } else { Input::Tick });
         for input in arrived {
@@ -540,7 +548,7 @@ impl World {
                 }
                 Output::ProvedUntil(until) => self.nodes[index].proved_until = until,
                 Output::Event(event) => self.note(index, &event),
-                // Serials end, and with them the world; there is no log.
+                // Running out of serials bounds the world, and there is no log.
                 Output::NeedSerials | Output::ReadMark { .. } | Output::ReadEpoch { .. } => {}
             }
         }
@@ -556,7 +564,7 @@ impl World {
                 node.key = *key;
                 node.term = terms;
                 node.may_write = true;
-                // A win that it heard of late, after a pause, is nearly as old as the self-stop age.
+                // A win that the node learns of after a pause may be close to the self-stop age.
                 node.troubled = node.now.saturating_since(*proved_at) > TICK;
             }
             Event::Owner { .. } => {
@@ -614,7 +622,7 @@ impl Node {
             .is_some_and(|machine| machine.stage().is_final())
     }
 
-    /// Nothing will ever come of it by itself.
+    /// Returns whether the node will never act again without outside input.
     fn is_idle(&self) -> bool {
         let stage = self.machine.as_ref().map(Arbitration::stage);
         self.paused.is_none() && stage.is_none_or(Stage::is_final)

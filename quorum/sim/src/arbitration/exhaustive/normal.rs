@@ -1,5 +1,5 @@
-//! The normal form of a world: now is 0, commands are numbered anew, and what the past cannot tell any more is forgotten,
-//! so that worlds that go on alike are one state.
+//! Normalizes a world so that worlds with the same future are one state: now becomes 0, commands
+//! are renumbered, and irrelevant history is dropped.
 
 use super::{Fate, World};
 use quorum_core::Instant;
@@ -11,7 +11,8 @@ impl World {
         self.unit = self.unit.clone().without_generation();
         for index in 0..self.nodes.len() {
             if self.nodes[index].paused.is_some() {
-                // Its machine has not heard of the time that passes: it stands in the node's own frame until it goes on.
+                // A paused machine has not seen time pass, so it keeps its time frame until it
+                // resumes.
                 continue;
             }
             let now = self.nodes[index].now;

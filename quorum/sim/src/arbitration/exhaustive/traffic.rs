@@ -1,4 +1,4 @@
-//! What is under way to the disk: commands and writes, and how each may end.
+//! Commands and writes in flight to the disk, and their possible outcomes.
 
 use super::{Fate, World, nexus};
 use quorum_core::Instant;
@@ -27,7 +27,7 @@ impl World {
         }
         if self.commands[index].fate == Fate::Late {
             if verb == Verb::Spc2Reserve {
-                // It takes the disk, and no protocol of SCSI-2 keeps it from that.
+                // A late RESERVE takes the disk, which no SCSI-2 protocol can prevent.
                 self.trouble_all();
             }
             self.commands.remove(index);
@@ -42,8 +42,8 @@ impl World {
         }
     }
 
-    /// Something goes wrong with a command. One lost command of an owner is covered, and so it is no excuse, unless
-    /// another fault has befallen it too.
+    /// Injects a fault into a command. The timings cover one lost command, so this alone does not
+    /// excuse an owner's loss of the disk.
     pub(super) fn spoil(&mut self, index: usize, fate: Fate) {
         self.faults_left -= 1;
         self.commands[index].fate = fate;
@@ -86,7 +86,7 @@ impl World {
         let cdb = Command::Write { range, access }.cdb();
         let nexus = nexus(self.writes[index].node);
         let open = !self.unit.is_reserved();
-        // The host's driver repeats a write that met attentions; they are few.
+        // The host's driver retries a write after each of the few possible unit attentions.
         for _ in 0..8 {
             match self.unit.accept(&nexus, &cdb, &[0; 512]) {
                 Accepted::Waits(tag) => {
@@ -110,7 +110,7 @@ impl World {
         let mut media = MemoryMedia::new();
         let outcome = self.unit.run(tag, &mut media);
         let landed = outcome.is_some_and(|outcome| outcome.status == Status::GOOD);
-        // Through a disk that a reset had opened it is exposed, and counted elsewhere.
+        // A write to a disk that a reset had opened is exposed, and is counted elsewhere.
         if landed && write.term < self.terms && !write.open {
             self.violated = Some("a deposed owner's write landed");
         }

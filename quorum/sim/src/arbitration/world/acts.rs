@@ -1,4 +1,4 @@
-//! What is done to nodes and to the disk: by fate, by strangers, by operators.
+//! External actions on the nodes and the disk: faults, foreign initiators and operator requests.
 
 use super::{Opened, Step, Tells, World};
 use crate::arbitration::checkers::Property;
@@ -11,16 +11,16 @@ use quorum_core::arbitration::{Arbitration, Input, Mode, ParkedMark, PathId};
 use scsi::reservation::{Key, RegisterOptions, Verb};
 use std::time::Duration;
 
-/// Where an operator comes from who clears the disk.
+/// The nexus from which an operator clears the disk.
 const OPERATOR: Nexus = Nexus(800);
-/// Where strangers come from.
+/// The first nexus number of the foreign initiators.
 const STRANGER: u32 = 900;
 
 impl World {
-    // ------------------------------------------------------- life and death
+    // ------------------------------------------------------- process lifecycle
 
-    /// A new process of this node begins. Its sessions are re-instated first, so that nothing of an earlier
-    /// process is under way on its nexuses any more.
+    /// Starts a new process on a node. Its sessions are reinstated first, so that nothing from an
+    /// earlier process is still in flight on its nexuses.
     pub fn start(&mut self, number: u8) {
         let index = self.at(number);
         let first = self.nodes[index].life == 0;
@@ -42,8 +42,7 @@ impl World {
         self.give(index, Input::Start { serials });
     }
 
-    /// The same, but the sessions live on, and the new process waits until every write of the old one has
-    /// ended.
+    /// Like `start`, but keeps the sessions until all of the old process's writes have completed.
     pub fn start_drained(&mut self, number: u8) {
         let index = self.at(number);
         self.die(index);
@@ -58,7 +57,7 @@ impl World {
         }
     }
 
-    /// A new process of this node begins, on other nexuses.
+    /// Starts a new process on a node, using new nexuses.
     pub fn start_on_new_nexus(&mut self, number: u8) {
         let index = self.at(number);
         self.die(index);
@@ -69,7 +68,7 @@ impl World {
         self.start(number);
     }
 
-    /// What was to happen behind one of its commands happens.
+    /// Injects an event that one of the node's commands has triggered.
     pub(super) fn spring(&mut self, number: u8, what: Ambush) {
         let spared = self.spared == Some(number);
         match what {
@@ -95,19 +94,19 @@ impl World {
         }
     }
 
-    /// One after the other: the next command of a node whose name contains the text is an occasion. What was to happen
-    /// before is forgotten.
+    /// Replaces a node's queue of triggered events. Each fires in turn, on the next command whose
+    /// name contains its string.
     pub(crate) fn ambush(&mut self, number: u8, occasions: &[(&'static str, Ambush)]) {
         let index = self.at(number);
         self.nodes[index].ambushes = occasions.iter().copied().collect();
     }
 
-    /// So much later, unless the world is healed by then.
+    /// Schedules an event, which is skipped if the fault phase has ended by then.
     pub(crate) fn later(&mut self, after: Duration, number: u8, what: Ambush) {
         self.schedule(after, Step::Ambush { node: number, what });
     }
 
-    /// The process is gone, at once. What it has sent is under way still.
+    /// Kills a node's process immediately. Its commands stay in flight.
     pub fn kill(&mut self, number: u8) {
         let index = self.at(number);
         self.die(index);
@@ -128,7 +127,7 @@ impl World {
 
     // --------------------------------------------------------------- the path
 
-    /// A path goes or comes.
+    /// Takes a path down or brings it up.
     pub fn path(&mut self, number: u8, path: u16, up: bool) {
         let now = self.now;
         let index = self.at(number);
@@ -138,7 +137,8 @@ impl World {
         let comes = up && !*was;
         *was = up;
         if comes {
-            // The driver's word that a path is usable again says too that nothing is under way on it any more.
+            // By reporting a path as usable again, the driver also guarantees that nothing is in
+            // flight on it.
             let nexus = self.nodes[index].nexuses[usize::from(path)];
             self.drop_writes_of(nexus);
         }
@@ -163,13 +163,13 @@ impl World {
         }
     }
 
-    /// A path goes, and comes back after this long.
+    /// Takes a path down for `span`.
     pub fn path_down_for(&mut self, number: u8, path: u16, span: Duration) {
         self.path(number, path, false);
         self.schedule(span, Step::PathUp { node: number, path });
     }
 
-    /// The session of a path ends and comes back on the same nexus; the node is not told.
+    /// Drops and restores a path's session on the same nexus, without notifying the node.
     pub fn log_in_again(&mut self, number: u8, path: u16) {
         let index = self.at(number);
         let nexus = self.nodes[index].nexuses[usize::from(path)];
@@ -181,27 +181,28 @@ impl World {
 
     // --------------------------------------------------------------- the disk
 
-    /// The power of the disk goes and comes back.
+    /// Power-cycles the disk.
     pub fn lose_power(&mut self) {
         let was_open = self.disk.is_open();
         self.checkers.live_owner.disk_trouble(self.now);
         self.disk.lose_power();
         if self.mode() == Mode::Persistent && self.disk.state().registrations.is_empty() {
-            // Whoever registers again lets in what it has under way: without APTPL nothing closes that.
+            // A node that registers again admits its own pending writes. Without APTPL, nothing
+            // prevents that.
             self.excuse_writes();
             self.opened_by_operator = true;
         }
         self.disk_changes(was_open);
     }
 
-    /// The disk answers nobody for so long.
+    /// Makes the disk unresponsive for `span`.
     pub fn outage(&mut self, span: Duration) {
         self.checkers.live_owner.disk_trouble(self.now);
         self.outage_until = self.now + span;
         self.checkers.live_owner.disk_trouble(self.outage_until);
     }
 
-    /// A stranger resets the logical unit.
+    /// Resets the logical unit from a foreign initiator.
     pub fn reset(&mut self) {
         let was_open = self.disk.is_open();
         if self.mode() == Mode::Spc2 {
@@ -220,7 +221,7 @@ impl World {
         self.checkers.live_owner.reset(self.now, covered);
     }
 
-    /// An operator registers from another host, clears, and is gone.
+    /// Simulates an operator who registers from another host and sends CLEAR.
     pub fn clear(&mut self, key: Key) {
         let was_open = self.disk.is_open();
         self.checkers.live_owner.disk_trouble(self.now);
@@ -231,13 +232,14 @@ impl World {
         self.disk_changes(was_open);
     }
 
-    /// A stranger registers this key, from a nexus of its own.
+    /// Registers `key` from a foreign initiator's nexus.
     pub fn register_stranger(&mut self, which: u32, key: Key) {
         let aptpl = self.disk.keeps_through_power_loss();
         self.stranger_registers(Nexus(STRANGER + which), key, aptpl);
     }
 
-    /// The same, and without a word of APTPL: the last REGISTER decides it for the whole unit.
+    /// Like `register_stranger`, but without APTPL. The last REGISTER sets APTPL for the whole
+    /// unit.
     pub fn register_careless_stranger(&mut self, which: u32, key: Key) {
         let kept = self.disk.keeps_through_power_loss();
         self.stranger_registers(Nexus(STRANGER + which), key, false);
@@ -260,7 +262,8 @@ impl World {
         self.disk.perform(nexus, &register);
     }
 
-    /// A tool on the host of a node gives the disk back behind its back, from the nexus that holds.
+    /// Releases the reservation from the holding nexus without the node's knowledge, as a tool on
+    /// its host could.
     pub fn release_behind(&mut self, number: u8) {
         let index = self.at(number);
         let was_open = self.disk.is_open();
@@ -277,7 +280,7 @@ impl World {
         self.disk_changes(was_open);
     }
 
-    /// A stranger that has registered reserves the disk.
+    /// Reserves the disk for a registered foreign initiator.
     pub fn reserve_stranger(&mut self, which: u32, verb: &Verb) {
         let was_open = self.disk.is_open();
         self.checkers.live_owner.disk_trouble(self.now);
@@ -285,7 +288,7 @@ impl World {
         self.disk_changes(was_open);
     }
 
-    /// An operator takes away what strangers have registered.
+    /// Removes the foreign initiators' registrations, as an operator would.
     pub fn evict_strangers(&mut self, upto: u32) {
         for which in 0..=upto {
             let nexus = Nexus(STRANGER + which);
@@ -312,7 +315,7 @@ impl World {
         }
     }
 
-    /// Whether somebody holds the disk has changed.
+    /// Handles a change in whether the disk has a holder.
     pub(super) fn disk_may_open(&mut self) {
         if self.disk.is_open() {
             self.opened_since_held = true;
@@ -329,7 +332,7 @@ impl World {
         }
     }
 
-    /// Somebody may hold the disk again: how long was it open under an owner with whom all was well?
+    /// If the disk has a holder again, checks how long it was open under a healthy owner.
     pub(super) fn disk_may_close(&mut self) {
         if self.disk.is_open() {
             return;
@@ -357,13 +360,13 @@ impl World {
         }
     }
 
-    /// Is everything well with a node, and has it been for as long as a challenge lasts?
+    /// Returns whether a node has been healthy for the duration of a challenge.
     pub(super) fn is_well(&self, index: usize) -> bool {
         let number = self.nodes[index].number;
         self.is_fit(index) && self.checkers.live_owner.is_well(self.now, number)
     }
 
-    /// Is everything well with a node at this moment?
+    /// Returns whether a node is healthy at this moment.
     pub(super) fn is_fit(&self, index: usize) -> bool {
         let node = &self.nodes[index];
         let times = &node.config.times;
@@ -376,23 +379,25 @@ impl World {
             && self.reaches_the_disk(index)
     }
 
-    /// Has this node lost its session, on a target that binds registrations to sessions, without a word?
+    /// Returns whether a node has silently lost its session on a target that binds registrations to
+    /// sessions.
     #[must_use]
     pub fn is_cut_off(&self, number: u8) -> bool {
         !self.reaches_the_disk(self.at(number))
     }
 
-    /// Does the disk know it still? On a target that binds registrations to sessions the key of an owner whose
-    /// session was lost stays listed, and is nobody's.
+    /// Returns whether the disk still recognizes the node. On a target that binds registrations to
+    /// sessions, the key of a lost session stays listed but belongs to no nexus.
     fn reaches_the_disk(&self, index: usize) -> bool {
         let node = &self.nodes[index];
         let lost = |nexus: &Nexus| self.disk.is_listed_without(*nexus, node.key);
         node.config.mode == Mode::Spc2 || !node.nexuses.iter().any(lost)
     }
 
-    // ------------------------------------------------------------- the people
+    // ------------------------------------------------------------- operator requests
 
-    /// Everything is drained, and all that it runs has ended; the mark is written, at once; the owner parks.
+    /// Parks the owner immediately, as if its writes were drained, its workload stopped and the
+    /// mark written.
     pub fn park(&mut self, number: u8) {
         let index = self.at(number);
         self.checkers.one_owner.dies(number);
@@ -402,14 +407,14 @@ impl World {
         self.give(index, Input::Park);
     }
 
-    /// Everything is drained at once; whoever it is gives back what it has.
+    /// Makes a node release whatever it holds immediately, as if its writes were drained.
     pub fn release(&mut self, number: u8) {
         let index = self.at(number);
         self.nodes[index].belief = Belief::Nothing;
         self.give(index, Input::Release);
     }
 
-    /// Whoever this node serves is silent for so long.
+    /// Stops feeding a node's arbiter for `span`.
     pub fn starve_for(&mut self, number: u8, span: Duration) {
         let index = self.at(number);
         self.nodes[index].hungry = true;
@@ -417,16 +422,16 @@ impl World {
         self.schedule(span, Step::Fed { node: number });
     }
 
-    /// Others on its nexuses eat its attentions for so long.
+    /// Lets other users of a node's nexuses consume its unit attentions for `span`.
     pub fn eat_for(&mut self, number: u8, span: Duration) {
         let index = self.at(number);
         self.nodes[index].eats_attentions = true;
         self.schedule(span, Step::NotEating { node: number });
     }
 
-    // --------------------------------------------------------------- what is told
+    // --------------------------------------------------------------- reporting
 
-    /// Something befell a node, or the disk (node 0).
+    /// Records a fault on a node, or on the disk if `node` is 0.
     pub fn befell(&mut self, kind: FaultKind, node: u8) {
         self.fault(kind, || {
             if node == 0 {
@@ -437,20 +442,20 @@ impl World {
         });
     }
 
-    /// The last lines of the timeline, for a report.
+    /// Returns the last lines of the timeline, for a report.
     #[must_use]
     pub fn told(&self) -> String {
         self.timeline.join("\n")
     }
 
-    /// Keeps the timeline short in a world that runs for long.
+    /// Truncates the timeline to its last `keep` lines.
     pub fn forget_old_lines(&mut self, keep: usize) {
         if self.tells != Tells::Nothing && self.timeline.len() > keep {
             self.timeline.drain(..self.timeline.len() - keep);
         }
     }
 
-    /// The world's time.
+    /// Returns the world time.
     #[must_use]
     pub const fn now(&self) -> Instant {
         self.now

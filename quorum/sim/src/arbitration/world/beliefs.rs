@@ -1,4 +1,5 @@
-//! What a node is told of its ownership, and what it may believe until when, told to the checkers of owners and writes.
+//! Tracks each node's ownership events and proofs, and reports them to the owner and write
+//! checkers.
 
 use super::{Tells, World};
 use crate::arbitration::checkers::{Excuse, Property};
@@ -21,7 +22,7 @@ impl World {
             Event::Barrier(kind) => {
                 self.nodes[index].weak_barrier = Self::is_weak(*kind);
             }
-            // A wait by a clock that stands still is longer, and no harm.
+            // A stopped clock only lengthens the wait, which is harmless.
             Event::Waiting { .. } => self.nodes[index].stood = false,
             Event::Held { key, .. } => {
                 self.held(index, *key);
@@ -52,12 +53,12 @@ impl World {
         }
     }
 
-    /// Over which paths a node may write.
+    /// Tracks the paths on which a node may write.
     fn note_path(&mut self, index: usize, event: &Event) {
         let node = &mut self.nodes[index];
         let (path, usable) = match event {
             Event::Registered { path, key } => {
-                // Another key: another pass, in which each path must be registered anew.
+                // A new key starts a new attempt, in which every path must register again.
                 if node.registered_as.replace(*key) != Some(*key) {
                     node.path_good.fill(false);
                 }
@@ -98,9 +99,9 @@ impl World {
         }
     }
 
-    /// Is what a node knows of time worth something? Not after its clock has stood still, until it has proved its
-    /// ownership anew; and where it may have come back through an open disk, not before the end of its term: under
-    /// SCSI-2, and when a later term has begun.
+    /// Returns whether a node's deadlines can be trusted. After its clock has stopped, that
+    /// requires a new proof of ownership. If the node may have regained an open disk (under SCSI-2,
+    /// or once a later term has begun), it is not trusted for the rest of its term.
     pub(super) fn knows_the_time(&self, index: usize) -> bool {
         let node = &self.nodes[index];
         let over = node.term < self.checkers.deposed_writes.term();
@@ -108,9 +109,9 @@ impl World {
         node.proof_is_fresh() && !(node.stood && doubtful)
     }
 
-    /// An owner has proved its ownership by a round that was sent after another one had been told `Held`.
-    /// Under SCSI-2 a reset can let it reserve again before the other one does. In persistent mode that takes a disk
-    /// that was open, and a clock that stood still.
+    /// Handles an owner that proved ownership with a round sent after another node received `Held`.
+    /// Under SCSI-2, a reset can let the old owner reserve again first. In persistent mode this
+    /// requires an open disk and a stopped clock.
     pub(super) fn revived(&mut self, index: usize) {
         let node = &self.nodes[index];
         let (number, term) = (node.number, node.term);
@@ -136,10 +137,10 @@ impl World {
         node.key = key;
         node.next_write = now;
         let fresh = node.proof_is_fresh();
-        // Under SCSI-2 its win may be an old one already.
+        // Under SCSI-2, the win may already be stale.
         node.stood = !fresh || node.stood && node.config.mode == Mode::Spc2;
         if !fresh && node.stands_since <= self.held_at {
-            // It is told of a win that is over: another one has held the disk since its clock stood still.
+            // The win is stale: another node has held the disk since this node's clock stopped.
             node.term = 0;
             self.counts.excuse(Excuse::LateWin);
             return;
@@ -149,7 +150,7 @@ impl World {
             self.counts_from(index);
         }
         let node = &mut self.nodes[index];
-        // A reset of which it could not know may have opened the disk behind its barrier.
+        // An unnoticed reset may have opened the disk after the barrier.
         let reserved_at = if node.blind {
             node.cleared_at
         } else {
@@ -169,7 +170,7 @@ impl World {
         self.disk_may_close();
     }
 
-    /// A new owner is told until when an earlier one can have proved its ownership.
+    /// Checks a new owner's estimate of when an earlier owner last proved ownership.
     fn counts_from(&mut self, index: usize) {
         let node = &self.nodes[index];
         let known = node.machine.as_ref().and_then(Arbitration::succession);
@@ -182,7 +183,7 @@ impl World {
     }
 
     fn owner(&mut self, index: usize) {
-        // Until now a reset may have let an earlier one in.
+        // Up to this point, a reset may have readmitted an earlier owner.
         if self.mode() == Mode::Spc2 {
             self.counts_from(index);
         }
@@ -228,8 +229,8 @@ impl World {
         }
     }
 
-    /// SCSI-2: this node is told of its win. Has an owner of before whose clock stood still reserved the disk meanwhile, behind a
-    /// reset that came after the win's own reservation?
+    /// On a SCSI-2 win, detects an earlier owner whose clock stopped and that has reserved the disk
+    /// again, after a reset that followed the winner's reservation.
     fn note_revived_before(&mut self, winner: usize) {
         if self.mode() != Mode::Spc2 {
             return;

@@ -1,4 +1,4 @@
-//! A command: decided, sent, performed, answered; and what goes wrong with it on the way.
+//! The lifecycle of a command (issued, sent, executed, completed) and the faults at each step.
 
 use super::{Effect, Step, World};
 use crate::arbitration::checkers::{Excuse, Property};
@@ -43,7 +43,7 @@ impl World {
         self.send_now(index, held);
     }
 
-    /// A command leaves its host, perhaps long after it was decided on.
+    /// Sends a command from its host, possibly long after it was issued.
     pub(super) fn send_now(&mut self, index: usize, held: Held) {
         let Held {
             id,
@@ -128,7 +128,7 @@ impl World {
         self.reply(index, after, input);
     }
 
-    /// What the loss of this command excuses.
+    /// Reports a command fault to the live-owner checker, as a possible excuse.
     fn excuse(&mut self, index: usize, fault: Fault, bound: Duration) {
         let now = self.now;
         let node = &self.nodes[index];
@@ -166,14 +166,15 @@ impl World {
 
     pub(super) fn take_effect(&mut self, effect: Effect) {
         if self.now < self.outage_until {
-            // The disk answers nobody; the sender hears nothing, at its bound.
+            // During an outage the disk does not respond, so the command times out.
             if let Some(reply_at) = effect.reply_at {
                 let exchange = Answer::OutcomeUnknown(Uncertainty::TimedOut).into();
                 self.bring(&effect, reply_at, exchange);
             }
             return;
         }
-        // Under SCSI-2 a RESERVE that takes effect late takes the disk, and any late command may eat an attention.
+        // Under SCSI-2, a late RESERVE takes the disk, and any late command may consume a unit
+        // attention.
         let eats = effect.late && self.disk.has_attentions(effect.nexus);
         if effect.late && effect.verb == Verb::Spc2Reserve || eats && self.mode() == Mode::Spc2 {
             self.checkers.live_owner.disk_trouble(self.now);
@@ -211,7 +212,8 @@ impl World {
             self.note_retake(&effect, index);
         }
         if effect.verb == Verb::ClearTaskSet {
-            // What was accepted while it could see no reset is nobody's doing: there is no barrier behind it.
+            // Writes accepted after a reset that the node cannot see are excused, because no
+            // barrier follows them.
             self.nodes[index].cleared_at = Some(self.now);
             // A reset just before the barrier has left the disk open, and its attention is gone.
             let is_unnoticed = self.disk.is_open() && !self.disk.has_attentions(effect.nexus);
@@ -249,8 +251,8 @@ impl World {
         self.schedule(at.saturating_since(self.now), reply);
     }
 
-    /// SCSI-2: a RESERVE took effect of which nobody knows any more, or whose sender does not know that its term is
-    /// over. What its nexus has under way will be accepted.
+    /// Records a successful SCSI-2 RESERVE. If the command was abandoned, or its sender is unaware
+    /// that its term is over, the disk will accept that nexus's old writes.
     fn note_reserve(&mut self, effect: &Effect, index: usize) {
         self.nodes[index].reserve_took_effect_at = Some(self.now);
         let node = &self.nodes[index];
@@ -268,9 +270,10 @@ impl World {
         }
     }
 
-    /// An owner whose clock stood still, and whose term is over, takes a disk again that an operator has cleared, or that
-    /// forgot everything without power: it learns from the epoch that it is another's only when it has reserved, and what it
-    /// has under way lands meanwhile. So it does where its RESERVE takes effect when it has stopped already.
+    /// Handles a retake by a deposed owner whose clock stopped, on a disk that a CLEAR or a power
+    /// loss has emptied. The owner sees the newer epoch only after it has reserved the disk, and
+    /// its pending writes land in the meantime. They also land if the RESERVE takes effect after
+    /// the owner has stopped.
     fn note_retake(&mut self, effect: &Effect, index: usize) {
         let node = &self.nodes[index];
         let term = node.term;
@@ -290,7 +293,7 @@ impl World {
         }
     }
 
-    /// The owner whose key is there and holds, in persistent mode.
+    /// Returns the owner whose key holds the reservation, in persistent mode.
     fn holding_owner(&self) -> Option<usize> {
         if self.mode() == Mode::Spc2 {
             return None;
@@ -298,7 +301,7 @@ impl World {
         let owner = self.nodes.iter().position(|node| {
             node.belief != Belief::Nothing
                 && !node.tenant.leaves()
-                // A contender that was told to withdraw, and heard of its win before.
+                // Skip a contender that is withdrawing but had already learned of its win.
                 && node.machine.as_ref().map(Arbitration::stage) != Some(Stage::Leaving)
                 && node.clock.shows(self.now) < node.proved_until
         })?;
@@ -326,7 +329,7 @@ impl World {
         let protected = self.checkers.live_owner.protected == Some(number);
         let well = protected || self.is_well(owner);
         let still = self.key_holds(owner);
-        // Only what it decided itself in this life is its own doing.
+        // Only commands from the owner's current incarnation count as its own.
         let own = effect.node == number && effect.life == node.life;
         let by = if own { number } else { 0 };
         let found = self

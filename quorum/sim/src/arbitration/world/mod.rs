@@ -1,19 +1,21 @@
 //! Several machines and a disk on a virtual clock.
 //!
-//! | file | what it does |
+//! | file | responsibility |
 //! |---|---|
-//! | here | time: what comes next, and what it does |
-//! | `acts` | what is done to nodes and to the disk |
-//! | `beliefs` | what a node is told of its ownership, and believes until when |
-//! | `commands` | a command on its way to the disk and back |
-//! | `tenancies` | what a node does with its disk, by the shipped machine for that |
-//! | `stalls` | a host that stands still, and what its machine is told of that |
-//! | `watch` | what nodes have seen, sent and said, for the checkers |
-//! | `writes` | a data write: decided, in the host, in the target, on the medium, acknowledged |
+//! | this file | the event loop |
+//! | `actions` | external actions on the nodes and the disk |
+//! | `beliefs` | each node's ownership events and proofs |
+//! | `commands` | a command's trip to the disk and back |
+//! | `tenancies` | a node's use of the disk, decided by the production machine |
+//! | `stalls` | host stalls, and how they are reported to the machine |
+//! | `watch` | passing each node's inputs and outputs to the checkers |
+//! | `writes` | a data write's trip from the host to the medium, and its acknowledgement |
 //!
-//! The world plays the driver of each machine, and keeps a driver's promises: one change, one full drain, one
-//! wait; no command before the outputs before it; `Start` only when no write of an earlier life of the node is
-//! under way on its nexuses. What may go wrong is in [`crate::arbitration::faults`], what must hold in [`crate::arbitration::checkers`].
+//! The world acts as each machine's driver and keeps the driver contract. It handles one input,
+//! drains all outputs, and then waits. It sends no command before the preceding outputs are
+//! handled. It sends `Start` only when no write of an earlier incarnation is in flight on the
+//! node's nexuses. See [`crate::arbitration::faults`] for the fault model and
+//! [`crate::arbitration::checkers`] for the properties.
 
 mod acts;
 mod beliefs;
@@ -42,7 +44,7 @@ use scsi::reservation::{Key, Verb};
 use std::time::Duration;
 use writes::Writes;
 
-/// The disk of a world, and everything around it.
+/// A simulated disk with its nodes, event queue and checkers.
 pub struct World {
     /// The world's time.
     pub now: Instant,
@@ -50,82 +52,83 @@ pub struct World {
     pub disk: Disk,
     nodes: Vec<Node>,
     queue: Schedule<Step>,
-    /// Where everything random comes from.
+    /// The source of all randomness.
     pub rng: Rng,
-    /// How often what goes wrong.
+    /// The fault rates.
     pub chances: Chances,
-    /// Nothing goes wrong with this node.
+    /// A node that is exempt from faults.
     pub spared: Option<u8>,
-    /// Nothing goes wrong any more, nor what was to happen still.
+    /// Whether the fault phase is over. Faults that were already scheduled are skipped too.
     pub healed: bool,
-    /// What happened, as lines; nothing is kept where nobody reads it.
+    /// The trace, which stays empty if tracing is off.
     pub timeline: Vec<String>,
     tells: Tells,
-    /// What must hold.
+    /// The property checkers.
     pub checkers: Checkers,
-    /// What was counted.
+    /// The statistics.
     pub counts: Counts,
-    /// What each guard changes, where that is tried.
+    /// The state of guard trials, if enabled.
     pub trials: Option<Trials>,
-    /// What the superblock of the log says: the parked mark, whose epoch it is, and of which term.
+    /// The parked mark in the modelled superblock, which also holds `epoch` and `epoch_term`.
     mark: Option<ParkedMark>,
     epoch: Option<Key>,
     epoch_term: u64,
     next_nexus: u32,
     writes: Writes,
-    /// The shipped log, where there is one.
+    /// The real log, if this world has one.
     log: Option<Quorum>,
-    /// How long an accepted write stays in the target's queue, where nothing is drawn.
+    /// How long an accepted write stays in the target's queue, unless a fault delays it.
     pub linger: Duration,
     /// How often an owner writes, and how often a node is fed.
     pub rhythm: Rhythm,
-    /// How often timers come later than is allowed, in a thousand; none: as late as their node says, always.
+    /// Rate of timers that exceed the allowed lateness, per thousand. With `None`, each node uses
+    /// its fixed lateness.
     pub late_timers: Option<u64>,
-    /// The disk answers nobody until then.
+    /// The end of the current disk outage.
     outage_until: Instant,
-    /// Since when the disk is open, who had it and was well then.
+    /// When the disk became open, and its healthy owner at that time.
     open_since: Option<Opened>,
-    /// The disk was opened by what opens one with APTPL too: an operator.
+    /// Whether an operator opened the disk, which is possible even with APTPL.
     opened_by_operator: bool,
     last_owner: Option<u8>,
     violations_told: usize,
-    /// The disk has been open since then.
+    /// Whether the disk has been open since the last `Held`.
     opened_since_held: bool,
-    /// When a node was told `Held` last.
+    /// The time of the last `Held` on any node.
     held_at: Instant,
-    /// Somebody has switched persistence through power loss off.
+    /// When a foreign initiator disabled APTPL.
     aptpl_off_since: Option<Instant>,
     outputs: Vec<Output>,
 }
 
-/// The disk came to be open.
+/// The moment at which the disk became open.
 #[derive(Clone, Copy, Debug)]
 struct Opened {
     at: Instant,
     owner: Option<u8>,
 }
 
-/// What the timeline keeps.
+/// The timeline's level of detail.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Tells {
-    /// Nothing.
+    /// No tracing.
     Nothing,
-    /// What the machines tell, but for clean rounds.
+    /// The machines' events, except clean rounds.
     Events,
-    /// That, what goes wrong, and what is sent.
+    /// Events, faults and commands.
     Everything,
 }
 
-/// How often what is regular happens.
+/// The intervals of periodic activity.
 #[derive(Clone, Copy, Debug)]
 pub struct Rhythm {
-    /// An owner writes.
+    /// Interval between an owner's writes.
     pub write: Duration,
-    /// Whoever a node serves says that it is alive.
+    /// Interval at which the application feeds its arbiter.
     pub feed: Duration,
 }
 
-/// Something that comes.
+/// A scheduled event.
 #[derive(Clone, Debug)]
 enum Step {
     Effect(Effect),
@@ -157,7 +160,7 @@ enum Step {
         node: u8,
         path: u16,
     },
-    /// The new process of a node was waiting for the end of the old one's commands.
+    /// Retries the start of a process that waits for its predecessor's commands to complete.
     StartDrained {
         node: u8,
     },
@@ -184,7 +187,7 @@ struct Effect {
     sent_at: Instant,
     reply_at: Option<Instant>,
     late: bool,
-    /// Its sender's clock had stood still in the term in which it was sent.
+    /// Whether the sender's clock had stopped during the term in which it sent the command.
     stood: bool,
 }
 
@@ -203,7 +206,7 @@ impl Suffering for World {
 }
 
 impl World {
-    /// A world with nothing but a disk in it, quiet and with good times.
+    /// Creates a fault-free world with a disk and no nodes.
     #[must_use]
     pub fn new(seed: u64, disk: Disk) -> Self {
         Self {
@@ -244,19 +247,19 @@ impl World {
         }
     }
 
-    /// Owners keep the shipped log on the disk.
+    /// Makes owners keep a real `qlog` on the disk.
     pub fn keep_a_log(&mut self) {
         self.log = Some(Quorum::new());
     }
 
-    /// What the timeline keeps.
+    /// Sets the timeline's level of detail.
     pub const fn tell(&mut self, tells: Tells) {
         self.tells = tells;
     }
 
     // ----------------------------------------------------------------- nodes
 
-    /// A node joins the world; it is dead until it is started.
+    /// Adds a node without starting it.
     pub fn add(&mut self, config: Config, clock: Clock) {
         let times = config.times;
         let window = (times.challenge_wait + times.self_stop + times.defend_interval * 2) * 11 / 10;
@@ -268,7 +271,8 @@ impl World {
         self.nodes.push(node);
     }
 
-    /// A copy of a node joins the world: it has that node's number and its own nexuses, and is this one here.
+    /// Adds a clone, which has the original's node number in `config` but its own nexuses. The
+    /// world identifies the clone by `number`.
     pub fn add_copy(&mut self, number: u8, config: Config, clock: Clock) {
         self.add(config, clock);
         if let Some(copy) = self.nodes.last_mut() {
@@ -276,13 +280,13 @@ impl World {
         }
     }
 
-    /// The nodes, in the order in which they joined.
+    /// Returns the nodes in the order in which they were added.
     #[must_use]
     pub fn nodes(&self) -> &[Node] {
         &self.nodes
     }
 
-    /// The node with this number.
+    /// Looks up a node by number.
     pub fn node(&mut self, number: u8) -> Option<&mut Node> {
         self.nodes.iter_mut().find(|node| node.number == number)
     }
@@ -299,7 +303,7 @@ impl World {
         nexus
     }
 
-    /// The nodes that believe they own the disk, `Held` or more.
+    /// Returns the nodes that consider themselves `Held` or `Owner`.
     pub fn believers(&self) -> impl Iterator<Item = &Node> {
         self.nodes
             .iter()
@@ -308,7 +312,7 @@ impl World {
 
     // ------------------------------------------------------------------ time
 
-    /// Lets so much time pass.
+    /// Runs the world for `span`.
     pub fn run(&mut self, span: Duration) {
         let end = self.now + span;
         while let Some((at, what)) = self.next(end) {
@@ -334,7 +338,7 @@ impl World {
         self.counts.simulated += span;
     }
 
-    /// What comes next, not after `end`. At one time timers come first, then writes, then what is under way.
+    /// Returns the next event up to `end`. Ties go to timers, then writes, then queued events.
     fn next(&self, end: Instant) -> Option<(Instant, Next)> {
         let mut best: Option<(Instant, Next)> = None;
         let mut offer = |at: Instant, next: Next| {
@@ -399,7 +403,7 @@ impl World {
             Step::Fed { node } => {
                 let index = self.at(node);
                 self.nodes[index].hungry = false;
-                // It is fed again a little later.
+                // The next feed comes a little later, so the fault still counts.
                 self.checkers.live_owner.trouble(self.now, node);
             }
             Step::NotEating { node } => {
@@ -413,24 +417,24 @@ impl World {
 
     fn tick(&mut self, index: usize) {
         self.notice_lateness(index);
-        // Consumed: the machine says anew when the next one is.
+        // The timer is consumed, and the machine sets the next one.
         self.nodes[index].timer = None;
         self.give(index, Input::Tick);
         self.draw_lateness(index);
     }
 
-    /// Something comes to a node: kept while it is paused.
+    /// Delivers an input to a node, or queues it while the node is paused.
     fn give(&mut self, index: usize, input: Input) {
         if !self.nodes[index].paused {
             self.notice_lateness(index);
         }
-        // What it was told of its lateness may have paused it.
+        // Handling the stall report may have paused the node.
         if let Some(input) = self.nodes[index].receive(input) {
             self.give_now(index, input);
         }
     }
 
-    /// One change, one full drain.
+    /// Passes one input to the machine and handles all its outputs.
     fn give_now(&mut self, index: usize, input: Input) {
         let now = self.now;
         self.watch_input(index, &input);
@@ -529,13 +533,13 @@ impl World {
         self.schedule(after, reply);
     }
 
-    /// A line of the timeline.
+    /// Appends a line to the timeline.
     fn line(&mut self, text: &str) {
         let at = ms(self.now.elapsed_since_zero());
         self.timeline.push(format!("{at:>8} {text}"));
     }
 
-    /// A line about what went wrong, or was done.
+    /// Traces a fault or action, if full tracing is on.
     fn tell_more(&mut self, text: impl FnOnce() -> String) {
         if self.tells == Tells::Everything {
             let text = text();
@@ -543,7 +547,7 @@ impl World {
         }
     }
 
-    /// Counts a fault, and tells of it.
+    /// Counts and traces a fault.
     fn fault(&mut self, kind: FaultKind, about: impl FnOnce() -> String) {
         self.counts.fault(kind);
         self.tell_more(|| format!("!! {}: {}", kind.name(), about()));

@@ -1,10 +1,12 @@
-//! A host that stands still: paused, its clock with it, late; and what its machine is told of that.
+//! Host stalls (pauses, stopped clocks and late timers) and how they are reported to the machine.
 //!
-//! The driver looks at the clocks each time that its thread goes round. When its thread did not get to run, beyond the
-//! lateness that the times allow for, it tells the machine that the host stood still, before anything else that has arrived;
-//! so does this world. What it compares is the clock that ran on: of a pause in which that stood still nobody is told, but for
-//! the wall clock, where something sets it anew. That a driver also lets no write through after a stall, before a proof, is
-//! not simulated: the machines must hold without.
+//! The real driver checks the clocks in every iteration. If its thread was delayed beyond the
+//! allowed lateness, it reports a stall before any other input, and this world does the same.
+//! Detection needs a clock that kept running, so a pause with a stopped clock goes unnoticed unless
+//! the wall clock is corrected afterwards.
+//!
+//! The real driver also blocks writes between a stall and the next proof. That is not simulated,
+//! because the machines must be safe without it.
 
 use super::{Step, World};
 use crate::arbitration::faults::FaultKind;
@@ -12,20 +14,20 @@ use quorum_core::arbitration::{Arbitration, Input, Output, Stage};
 use std::time::Duration;
 
 impl World {
-    /// It does nothing from now on; its clock runs.
+    /// Pauses a node while its clock keeps running.
     pub fn pause(&mut self, number: u8) {
         let now = self.now;
         let index = self.at(number);
         let node = &mut self.nodes[index];
         if !node.paused {
-            // Else it stands since before.
+            // A node that is already paused keeps its original start time.
             node.paused_at = node.clock.shows(now);
         }
         node.pause();
         self.checkers.live_owner.trouble(now, number);
     }
 
-    /// For so long.
+    /// Pauses a node for `span`.
     pub fn pause_for(&mut self, number: u8, span: Duration) {
         self.pause(number);
         let index = self.at(number);
@@ -39,13 +41,13 @@ impl World {
         );
     }
 
-    /// For so long, and its clock stands still with it.
+    /// Pauses a node and stops its clock for `span`.
     pub fn stand_still_for(&mut self, number: u8, span: Duration) {
         let now = self.now;
         let index = self.at(number);
         let node = &mut self.nodes[index];
         if node.clock.runs() {
-            // Else it stands since before.
+            // A clock that is already stopped keeps its original stop time.
             node.stands_since = now;
         }
         node.clock.stop(now);
@@ -54,8 +56,8 @@ impl World {
         self.pause_for(number, span);
     }
 
-    /// It goes on where it stood: what it had decided on is sent, then it is told that it stood still, its timers come, then
-    /// what has arrived.
+    /// Resumes a node. It sends its unsent commands, and then handles the stall report, its timers
+    /// and its queued inputs, in that order.
     pub fn resume(&mut self, number: u8) {
         let now = self.now;
         let index = self.at(number);
@@ -69,7 +71,7 @@ impl World {
         node.resumed_at = node.clock.shows(now);
         if stood {
             node.stood_until = Some(node.resumed_at);
-            // Half of the hosts have their wall clocks set as soon as they go on.
+            // Half of the hosts get their wall clock corrected as soon as they resume.
             noticed |= self.rng.chance(500);
         }
         let node = &mut self.nodes[index];
@@ -88,8 +90,8 @@ impl World {
         }
     }
 
-    /// Does the driver of this node, which is about to go on, find that its thread was not there when it should have been?
-    /// Between deciding on a command and sending it a thread never means to sleep; else it does until the next deadline.
+    /// Returns whether a resuming node's driver detects that its thread missed a deadline. A thread
+    /// normally sleeps until the next deadline, but never between issuing a command and sending it.
     fn notices_its_pause(&self, index: usize) -> bool {
         let node = &self.nodes[index];
         let shows = node.clock.shows(self.now);
@@ -104,7 +106,7 @@ impl World {
         due.is_some_and(|due| shows.saturating_since(due.max(before)) > node.config.times.lateness)
     }
 
-    /// A timer has not come when it should have: whatever comes now, the driver finds that its thread was late.
+    /// Reports a stall if a timer is overdue, which the driver would detect on any input.
     pub(super) fn notice_lateness(&mut self, index: usize) {
         let node = &self.nodes[index];
         let lateness = node.config.times.lateness;
@@ -115,7 +117,7 @@ impl World {
         }
     }
 
-    /// The machine is told.
+    /// Reports a stall to the machine.
     fn stood_still(&mut self, index: usize) {
         let machine = self.nodes[index].machine.as_ref();
         if machine.is_some_and(|machine| matches!(machine.stage(), Stage::Held | Stage::Owner)) {
@@ -124,7 +126,7 @@ impl World {
         self.give_now(index, Input::Stalled);
     }
 
-    /// How late the next timer comes: within what is allowed, and now and then beyond.
+    /// Draws the next timer's lateness, which occasionally exceeds the allowed limit.
     pub(super) fn draw_lateness(&mut self, index: usize) {
         let Some(late) = self.late_timers else {
             return;
@@ -151,7 +153,7 @@ impl World {
         self.nodes[index].late = span;
     }
 
-    /// The process of a node may stand still between deciding on commands and sending them.
+    /// Randomly stalls a process between issuing commands and sending them.
     pub(super) fn maybe_stall(&mut self, index: usize, outputs: &[Output]) {
         let node = &self.nodes[index];
         if self.chances.stall == 0 || self.spared == Some(node.number) {

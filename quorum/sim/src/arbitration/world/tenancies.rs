@@ -1,8 +1,9 @@
-//! What a node does with its disk while it has it, by the shipped [`Tenancy`]: here it is told what has happened, and what it leaves
-//! is done to the world.
+//! Drives the production [`Tenancy`] machine, which decides what a node does while it holds the
+//! disk, and applies its outputs to the world.
 //!
-//! The command is whatever a node runs that the disk cannot fence. It acts from its start until all that was written has ended;
-//! where the disk is lost, until the stop time after the last proof is over.
+//! "The command" is any workload that the disk cannot fence. It is active from its start until all
+//! its writes have completed or, if the disk is lost, until the stop time after the last proof
+//! expires.
 
 use super::World;
 use crate::arbitration::node::Belief;
@@ -10,24 +11,24 @@ use quorum_core::Machine as _;
 use quorum_core::arbitration::{self, Arbitration, Config, Stage};
 use quorum_core::tenancy::{Input, LogPlace, Output, Phase, Plan, Right, Tenancy};
 
-/// A node's tenancy, and what is still to be done for it.
+/// A node's `Tenancy` machine and its pending actions.
 pub(crate) struct Tenant {
     tenancy: Tenancy,
-    /// What came while the process stood still.
+    /// The inputs that arrived while the process was paused.
     unheard: Vec<Input>,
-    /// Its next write claims the epoch.
+    /// Whether the next write claims the epoch.
     pub(super) must_claim: bool,
-    /// Its command ends as soon as nothing of it is under way.
+    /// Whether the command exits as soon as it has no writes in flight.
     ends: bool,
-    /// Comes when nothing of this node is under way any more.
+    /// The action to take once the node has no writes in flight.
     farewell: Option<Farewell>,
-    /// The mark was sent: nothing is waited for behind it.
+    /// Whether the mark was sent, after which the node no longer waits for writes.
     marked: bool,
-    /// Its people have asked for the end.
+    /// Whether an operator has asked the node to stop.
     asked: bool,
 }
 
-/// What the disk hears last.
+/// A node's last action on the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Farewell {
     Mark,
@@ -36,7 +37,7 @@ enum Farewell {
 }
 
 impl Tenant {
-    /// One that has not begun.
+    /// Creates the initial state.
     pub(crate) fn new(config: &Config) -> Self {
         let mut plan = Plan::new(config.times.stop_time);
         plan.command = true;
@@ -52,19 +53,19 @@ impl Tenant {
         }
     }
 
-    /// Nothing is begun any more.
+    /// Returns whether the node is shutting down and starts no new work.
     pub(crate) fn leaves(&self) -> bool {
         !matches!(self.tenancy.phase(), Phase::Contending | Phase::Owning)
     }
 
-    /// May it write at all? A claim that was begun goes on.
+    /// Returns whether the node may write. A claim in progress is always completed.
     pub(crate) fn writes(&self) -> bool {
         self.must_claim || !self.leaves()
     }
 }
 
 impl World {
-    /// Something has happened that concerns what a node does with its disk.
+    /// Passes an input to a node's `Tenancy` and applies the outputs.
     pub(super) fn tell_tenancy(&mut self, index: usize, input: Input) {
         if self.nodes[index].paused {
             return self.nodes[index].tenant.unheard.push(input);
@@ -81,20 +82,20 @@ impl World {
         }
     }
 
-    /// What came while the process stood still.
+    /// Delivers the inputs that arrived while the process was paused.
     pub(super) fn hear_tenancy(&mut self, index: usize) {
         for input in std::mem::take(&mut self.nodes[index].tenant.unheard) {
             self.tell_tenancy(index, input);
         }
     }
 
-    /// Time passes. True when the process has ended, since something hangs.
+    /// Ticks a node's `Tenancy`. Returns true if the process exits because an operation hangs.
     pub(super) fn tenancy_is_over(&mut self, index: usize) -> bool {
         self.tell_tenancy(index, Input::Tick);
         self.nodes[index].tenant.tenancy.is_over()
     }
 
-    /// What the driver of a node's machine says of its right to the disk.
+    /// Returns the node's right to the disk, as its driver would report it.
     fn right(&self, index: usize) -> Right {
         let node = &self.nodes[index];
         let proved_until = node.proved_until;
@@ -122,7 +123,8 @@ impl World {
             Output::Mark => self.bid(index, Farewell::Mark),
             Output::Park => self.bid(index, Farewell::Park),
             Output::Release => self.bid(index, Farewell::Release),
-            // At a loss its keeper ends the command within the times, which the checkers count on; the rest is told to people.
+            // After a loss, the checkers assume that the keeper stops the command in time. The
+            // other outputs only inform the operator.
             _ => {}
         }
     }
@@ -136,9 +138,9 @@ impl World {
         self.hold_one_owner(number, found);
     }
 
-    // -------------------------------------------------------------- farewell
+    // -------------------------------------------------------------- shutdown
 
-    /// The owner is asked to leave, and hands its disk over where it has a log.
+    /// Asks the owner to leave. It hands the disk over if it has a log.
     pub fn ask_to_park(&mut self, number: u8) {
         let index = self.at(number);
         if self.nodes[index].belief == Belief::Owner {
@@ -146,13 +148,14 @@ impl World {
         }
     }
 
-    /// A node is asked to give back what it has.
+    /// Asks a node to release whatever it holds.
     pub fn ask_to_release(&mut self, number: u8) {
         let index = self.at(number);
         self.ask_to_leave(index);
     }
 
-    /// Once: whoever is asked twice leaves the disk as it is.
+    /// Asks a node to stop, at most once, because a second request would make it abandon the disk
+    /// as it is.
     fn ask_to_leave(&mut self, index: usize) {
         let node = &mut self.nodes[index];
         if node.machine.is_some() && !std::mem::replace(&mut node.tenant.asked, true) {
@@ -165,7 +168,7 @@ impl World {
         self.ends_under_way(index);
     }
 
-    /// Something that a node wrote has ended: what waits for the last of it comes.
+    /// Runs the actions that wait for the node's writes, if the last write has completed.
     pub(super) fn ends_under_way(&mut self, index: usize) {
         let node = &mut self.nodes[index];
         if node.writes_out > 0 && !node.tenant.marked {
@@ -184,14 +187,14 @@ impl World {
                 self.tell_of_the_hand_over(index);
             }
             Some(Farewell::Release) => {
-                // Whoever tells a node to give back what it has knows that the disk is open then.
+                // An operator who requests a release knows that it opens the disk.
                 self.opened_by_operator = true;
                 self.leave(index, arbitration::Input::Release);
             }
         }
     }
 
-    /// All that it started has ended.
+    /// Parks or releases the disk after the node's workload has stopped.
     fn leave(&mut self, index: usize, farewell: arbitration::Input) {
         let node = &mut self.nodes[index];
         node.belief = Belief::Nothing;
@@ -200,7 +203,7 @@ impl World {
         self.give(index, farewell);
     }
 
-    /// A write as any other, and whatever comes of it: there is no way back.
+    /// Sends the mark as an ordinary write. The hand-over is irrevocable whatever the outcome.
     fn send_mark(&mut self, index: usize) {
         let key = self.nodes[index].key;
         if !self.may_write(index) {
@@ -215,14 +218,14 @@ impl World {
         }
     }
 
-    /// The mark was written, or nobody knows.
+    /// Reports that the mark was written, or that the outcome is unknown.
     pub(super) fn marked(&mut self, index: usize, well: bool) {
         let error = (!well).then(|| String::from("no answer"));
         let arrived = false;
         self.tell_tenancy(index, Input::Marked { error, arrived });
     }
 
-    /// Half of the others hear of it.
+    /// Notifies each other node of the hand-over, with probability one half.
     fn tell_of_the_hand_over(&mut self, parked: usize) {
         for index in 0..self.nodes.len() {
             let hears = index != parked && self.nodes[index].machine.is_some();

@@ -1,4 +1,4 @@
-//! What a node has seen, sent and said, told to the checkers of its takes and of its terms.
+//! Passes each node's inputs and outputs to the `takes` and `terms` checkers.
 
 use super::World;
 use crate::arbitration::checkers::{Excuse, Property, terms};
@@ -11,11 +11,11 @@ use quorum_core::arbitration::{
 use scsi::reservation::{Answer, AttentionKind, Exchange, Key, Reply, Verb};
 use std::time::Duration;
 
-/// What a point in time may be off by that was told by a node's clock.
+/// Tolerance for rounding when converting a node's local time.
 const ROUNDING: Duration = Duration::from_micros(1);
 
 impl World {
-    /// Before a machine hears of it.
+    /// Observes an input before the machine handles it.
     pub(super) fn watch_input(&mut self, index: usize, input: &Input) {
         let shows = self.nodes[index].clock.shows(self.now);
         let node = &mut self.nodes[index];
@@ -28,7 +28,7 @@ impl World {
             Input::Mark { mark, .. } => node.seen.read_mark(*mark),
             Input::Epoch { still_ours, .. } => node.seen.read_epoch(*still_ours),
             Input::Fed | Input::Start { .. } => node.fed_at = shows,
-            // It may be told again, when it has begun already.
+            // The request may be repeated after the release has begun.
             Input::Release => {
                 node.release_asked_at.get_or_insert(self.now);
             }
@@ -48,7 +48,7 @@ impl World {
             .answered(&node.config, shows, sent_at, &verb, exchange);
         let wins = node.machine.as_ref().map(Arbitration::stage) == Some(Stage::Winning);
         if wins && node.config.mode == Mode::Spc2 {
-            // A reset has opened the disk, or nobody knows whether one has.
+            // A reset has opened the disk, or may have.
             node.win.swept |= match &exchange.answer {
                 Answer::Attention(met) => {
                     matches!(met.kind(), AttentionKind::PowerOn | AttentionKind::Reset)
@@ -69,7 +69,7 @@ impl World {
         }
     }
 
-    /// After a machine has been driven, before its outputs are obeyed.
+    /// Observes a machine's outputs before they are executed.
     pub(super) fn watch_outputs(
         &mut self,
         index: usize,
@@ -77,7 +77,7 @@ impl World {
         to: Stage,
         outputs: &[Output],
     ) {
-        // A disk that lies shows what is not so.
+        // A hostile disk may report a false state.
         let found = self.watch_step(index, from, to);
         self.hold_of(index, Property::Takes, found);
         for output in outputs {
@@ -98,7 +98,8 @@ impl World {
         self.hold_unless_hostile(property, found);
     }
 
-    /// No property holds on a disk that does not do what it reports.
+    /// Records a violation, unless the disk is hostile: no property holds on a disk that reports
+    /// false results.
     pub(super) fn hold_unless_hostile(&mut self, property: Property, found: Result<(), String>) {
         if found.is_err() && self.is_hostile() {
             self.counts.excuse(Excuse::HostileDisk);
@@ -107,7 +108,7 @@ impl World {
         }
     }
 
-    /// Keeps what the checker for one owner found about this node.
+    /// Records the one-owner checker's result for a node.
     pub(super) fn hold_one_owner(&mut self, number: u8, found: Result<(), String>) {
         if found.is_ok() && self.checkers.one_owner.has_rival(self.now, number) {
             self.counts.excuse(Excuse::ClockStood);
@@ -123,7 +124,7 @@ impl World {
             (from, to),
             (Stage::Winning | Stage::Retaking, Stage::Held | Stage::Owner)
         ) {
-            // Whoever is served hears of its disk only now.
+            // The application only now learns that it has the disk.
             let node = &mut self.nodes[index];
             node.fed_at = node.clock.shows(self.now);
         }
@@ -132,7 +133,7 @@ impl World {
             (Stage::Probing, Stage::Registering) => node.seen.registers(&node.config),
             (Stage::Held | Stage::Owner, Stage::RetakeRegistering) => node.seen.takes_again(),
             (from, Stage::Resting | Stage::NotTaken) if from != to && self.is_untroubled(index) => {
-                // Who turns out to hold stays holder.
+                // A node that turns out to hold the disk keeps its key.
                 let holds = |nexus: &Nexus| self.disk.holds(*nexus);
                 let key = node.seen.key();
                 let left = |nexus: &Nexus| key.is_some() && self.disk.key_of(*nexus) == key;
@@ -145,7 +146,8 @@ impl World {
         }
     }
 
-    /// All that this process has sent since it looked has come to a definite end, over paths that are there.
+    /// Returns whether all paths are up and every command of the current attempt had a definite
+    /// outcome.
     fn is_untroubled(&self, index: usize) -> bool {
         let node = &self.nodes[index];
         let of_this_node = |step: &super::Step| matches!(step, super::Step::Effect(effect) if effect.node == node.number);
@@ -256,7 +258,7 @@ impl World {
                 self.watch_held(index, *key);
             }
             Event::Owner { .. } if node.config.mode == Mode::Spc2 => {
-                // Without a barrier Held itself comes with that round.
+                // Without a barrier, `Held` itself comes with the round after the settle time.
                 let late = node.win.held_at == Some(shows);
                 let proof_sent_at = node.told_until - times.self_stop;
                 if !late {
@@ -269,12 +271,13 @@ impl World {
                     return;
                 };
                 let unproved = if node.config.mode == Mode::Spc2 {
-                    // Whoever can reserve it has it, by whatever way. From a clock to the world's time is rounded.
+                    // Any successful RESERVE proves possession. Converting to world time involves
+                    // rounding.
                     let reserved_at = node.win.reserved_at.map(|at| node.clock.when(at));
                     reserved_at.is_none_or(|at| at + ROUNDING < asked_at)
                 } else {
                     let over = node.term < self.checkers.deposed_writes.term();
-                    // A power loss leaves nothing that would tell.
+                    // A power loss leaves no evidence of the later term.
                     over && asked_at > self.held_at && !self.opened_by_operator
                 };
                 if unproved {
@@ -297,7 +300,7 @@ impl World {
             && node.stood_until.is_none()
             && shows < node.told_until
             && !self.checkers.live_owner.disk_was_troubled(self.now);
-        // The key of a session that was lost stays listed on such a target, and is nobody's.
+        // On tgt, the key of a lost session stays listed but belongs to no nexus.
         let cut_off = |nexus: &Nexus| self.disk.is_listed_without(*nexus, key);
         if !sure || node.nexuses.iter().any(cut_off) {
             return;
@@ -314,7 +317,8 @@ impl World {
         self.hold_of(index, Property::Terms, found);
     }
 
-    /// A round was clean: what another has switched off is on again before long.
+    /// After a clean round, checks that the owner re-enables APTPL soon after another initiator
+    /// disabled it.
     fn watch_aptpl(&mut self, index: usize) {
         let Some(since) = self.aptpl_off_since else {
             return;
@@ -337,7 +341,8 @@ impl World {
         }
     }
 
-    /// A machine has been driven: it does not go on as owner when it has read that it is none, nor for nobody.
+    /// Checks that a machine does not remain owner without being fed, or after reading that it has
+    /// lost the disk.
     pub(super) fn watch_owner(&mut self, index: usize, input: &Input) {
         let node = &self.nodes[index];
         let shows = node.clock.shows(self.now);
@@ -360,7 +365,7 @@ impl World {
         };
         let mine = node.key.is_some_and(|key| state.has_key(key));
         let held = state.reservation.is_none_or(|held| held.key == node.key);
-        // What arrives behind a pause, or in another round, is looked at again by the next one.
+        // A response that arrives after a pause or in another round is rechecked by the next round.
         let in_time =
             shows.saturating_since(*sent_at) <= times.round_trip && *sent_at > node.resumed_at;
         let in_round = *sent_at > node.round_failed_at || node.round_failed_at == shows;
@@ -375,9 +380,10 @@ impl World {
         }
     }
 
-    /// The barrier that the last win of a node had, if it was one that covers every earlier owner.
+    /// Returns whether this kind of barrier fails to cover every earlier owner.
     pub(super) const fn is_weak(kind: BarrierKind) -> bool {
-        // PREEMPT AND ABORT alone covers only the holder that it names, not an owner before that one.
+        // PREEMPT AND ABORT alone covers only the holder that it names, not an owner before that
+        // one.
         matches!(kind, BarrierKind::SettleOnly | BarrierKind::Abort)
     }
 }

@@ -1,10 +1,11 @@
-//! A data write: decided by a node that believes it owns the disk, under way in its host, accepted by the
-//! target (where access is checked), landed on the medium (where nothing is), answered, acknowledged.
+//! The lifecycle of a data write. A node that believes it owns the disk issues the write, which
+//! waits in the host, passes the target's access check, lands on the medium without another check,
+//! completes, and is acknowledged.
 //!
-//! What is written stands in for the quorum log: the first write of a term claims the epoch in the superblock, the
-//! others are records, and the last one before a hand-over is the parked mark. A record is acknowledged when its
-//! write was answered GOOD while the ownership is proved. In a share of the worlds it is the shipped log itself that is
-//! written ([`crate::arbitration::log`]).
+//! The writes model the quorum log. A term's first write claims the epoch in the superblock, the
+//! following ones are records, and the last one before a hand-over is the parked mark. A record is
+//! acknowledged if its write returns GOOD while ownership is proved. Some worlds write the real log
+//! instead ([`crate::arbitration::log`]).
 
 use super::{Step, World};
 use crate::arbitration::checkers::deposed_writes::Landed;
@@ -19,26 +20,26 @@ use scsi::reservation::Key;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Those that are under way.
+/// The writes in flight.
 #[derive(Default, Debug)]
 pub(super) struct Writes {
     next: u64,
     out: BTreeMap<u64, Write>,
-    /// Of those, what is to be written into the log, and where.
+    /// The offset and data of each abandoned log write.
     late: BTreeMap<u64, (u64, Vec<u8>)>,
-    /// Persistent mode: registered by a command of which nobody knows any more, and not by another since.
+    /// The nexuses whose latest registration came from an abandoned command (persistent mode).
     registered_late: BTreeSet<Nexus>,
 }
 
 impl Writes {
-    /// Those of this nexus.
+    /// Returns the tokens of the writes from `nexus`.
     fn of(&self, nexus: Nexus) -> Vec<u64> {
         let of = self.out.iter().filter(|(_, write)| write.nexus == nexus);
         of.map(|(token, _)| *token).collect()
     }
 }
 
-/// A write that is under way.
+/// A write in flight.
 #[derive(Clone, Debug)]
 struct Write {
     node: u8,
@@ -46,27 +47,27 @@ struct Write {
     nexus: Nexus,
     term: u64,
     content: Content,
-    /// Accepted while an operator had the disk opened.
+    /// Whether the write was accepted while an operator had opened the disk.
     let_by_operator: bool,
 }
 
-/// What is written.
+/// The payload of a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Content {
-    /// The epoch is this key's.
+    /// A claim of the epoch for this key.
     Claim(Key),
     Record,
-    /// The disk is parked under this key.
+    /// A parked mark for this key.
     Mark(Key),
-    /// A write of the log that its host has given up.
+    /// A log write that its host has abandoned.
     Late,
 }
 
-/// How a write that landed did so.
+/// The classification of a write that landed.
 pub(super) type Ending = Landed;
 
 impl World {
-    /// A node that believes it owns the disk, and may believe it still, writes.
+    /// Issues the periodic write of a node that has a valid proof of ownership.
     pub(super) fn write(&mut self, index: usize) {
         self.nodes[index].next_write = self.now + self.rhythm.write;
         if !self.may_write(index) {
@@ -85,7 +86,8 @@ impl World {
         self.write_out(index, content);
     }
 
-    /// Nothing is written while an owner takes its disk again after a power loss, nor when its proof has run out.
+    /// Returns whether a node may write, which it may not during a retake or after its proof
+    /// expires.
     pub(super) fn may_write(&self, index: usize) -> bool {
         let node = &self.nodes[index];
         let stage = node.machine.as_ref().map(Arbitration::stage);
@@ -93,14 +95,14 @@ impl World {
         owns && node.clock.shows(self.now) < node.proved_until
     }
 
-    /// The mark of a hand-over, where no log is written but what stands in for it.
+    /// Writes the parked mark in a world without the real log.
     pub(super) fn write_mark(&mut self, index: usize, key: Key) {
         self.write_out(index, Content::Mark(key));
     }
 
     // --------------------------------------------------------------- the log
 
-    /// The owner hands over, in the shipped log.
+    /// Writes the parked mark to the real log.
     pub(super) fn park_log(&mut self, index: usize) {
         let (_, _) = self.begin_log_write(index);
         let number = self.nodes[index].number;
@@ -112,12 +114,13 @@ impl World {
         self.marked(index, well);
     }
 
-    /// The owner claims the log, or appends a record to it; all at this instant, but for what goes wrong.
+    /// Claims the real log or appends a record. The operation is instant unless a fault delays a
+    /// write.
     fn write_log(&mut self, index: usize, claims: bool) {
         let number = self.nodes[index].number;
         let opens = claims || self.log.as_ref().is_some_and(|log| !log.is_open(number));
         if opens && self.nodes[index].writes_out > 0 {
-            // A log is opened only when nothing of this node is under way any more: the driver's promise.
+            // The driver guarantees that it opens a log only when the node has no writes in flight.
             self.nodes[index].tenant.must_claim = true;
             return;
         }
@@ -145,7 +148,7 @@ impl World {
             done
         };
         self.log = Some(log);
-        // The driver of a log tries again for as long as its node has the disk.
+        // The log's driver retries for as long as its node holds the disk.
         self.nodes[index].tenant.must_claim |= !done.well;
         let claimed = opens && done.well;
         self.send_late(index, done);
@@ -154,7 +157,8 @@ impl World {
         }
     }
 
-    /// One real write of this node: is it admitted? Then those of the log are, at this instant.
+    /// Probes the disk with one real write, whose result decides whether the log's writes are
+    /// admitted at this instant.
     fn begin_log_write(&mut self, index: usize) -> (u64, bool) {
         self.writes.next += 1;
         let token = self.writes.next;
@@ -213,12 +217,12 @@ impl World {
             self.counts.acknowledged_in_logs += 1;
             log.acknowledge(token);
         } else {
-            // Through a disk that was opened under the next owner.
+            // The write went through a disk that was opened during the next owner's term.
             self.counts.acknowledged_exposed += 1;
         }
     }
 
-    /// What its host has given up travels on.
+    /// Keeps the log's abandoned writes in flight.
     fn send_late(&mut self, index: usize, done: Done) {
         for (offset, bytes) in done.kept {
             self.write_out(index, Content::Late);
@@ -283,7 +287,7 @@ impl World {
         }
     }
 
-    /// One of the paths that are registered; the first where there is no choice.
+    /// Picks a random registered path, or the first path if there is no choice.
     fn path_for_a_write(&mut self, index: usize) -> usize {
         let good = &self.nodes[index].path_good;
         if good.len() == 1 {
@@ -342,7 +346,8 @@ impl World {
     fn accepted(&mut self, token: u64, open: bool) {
         self.checkers.deposed_writes.accepted(token, open, self.now);
         if open && self.opened_by_operator && self.mode() == Mode::Persistent {
-            // Behind the next owner's barrier, perhaps, and before it hears of its win.
+            // This may happen after the next owner's barrier but before that owner learns of its
+            // win.
             self.checkers.deposed_writes.excuse(token);
             if let Some(write) = self.writes.out.get_mut(&token) {
                 write.let_by_operator = true;
@@ -382,7 +387,8 @@ impl World {
         let landed = self.judge_landed(token, &write);
         match write.content {
             Content::Record => self.checkers.acknowledged.landed(token),
-            // A slot for each epoch: a late claim of an older term is never taken for the present one.
+            // Each epoch has its own slot, so a late claim of an older term never replaces the
+            // current one.
             Content::Claim(key) if write.term >= self.epoch_term => {
                 self.epoch = Some(key);
                 self.epoch_term = write.term;
@@ -425,7 +431,7 @@ impl World {
         }
     }
 
-    /// The host hears how its write ended.
+    /// Delivers a write's result to its host.
     pub(super) fn write_ends(&mut self, token: u64, landed: Option<Ending>) {
         let Some(write) = self.writes.out.remove(&token) else {
             return;
@@ -457,7 +463,7 @@ impl World {
         self.has_ended(index, &write, landed.is_some());
     }
 
-    /// Its node hears of it.
+    /// Lets the node react to a completed write.
     fn has_ended(&mut self, index: usize, write: &Write, well: bool) {
         match write.content {
             Content::Mark(_) => self.marked(index, well),
@@ -469,7 +475,7 @@ impl World {
         self.ends_under_way(index);
     }
 
-    /// Everything that this nexus has under way is thrown away: the session was re-instated.
+    /// Discards a nexus's writes in flight, as session reinstatement does.
     pub(super) fn drop_writes_of(&mut self, nexus: Nexus) {
         for token in self.writes.of(nexus) {
             self.checkers.deposed_writes.gone(token);
@@ -488,7 +494,8 @@ impl World {
         }
     }
 
-    /// Persistent mode: this nexus has been registered; late: by a command of which nobody knows any more.
+    /// Records a registration of `nexus` in persistent mode. `late` means that the command had been
+    /// abandoned.
     pub(super) fn registered(&mut self, nexus: Nexus, late: bool) {
         if !late {
             self.writes.registered_late.remove(&nexus);
@@ -500,7 +507,8 @@ impl World {
         }
     }
 
-    /// SCSI-2: this nexus has reserved the disk; what it has under way from before will be accepted.
+    /// Excuses the pending writes of a nexus that has reserved the disk late (SCSI-2), because they
+    /// will be accepted.
     pub(super) fn reserved_late(&mut self, nexus: Nexus) {
         for token in self.writes.of(nexus) {
             self.checkers.deposed_writes.excuse(token);
@@ -518,14 +526,15 @@ impl World {
         }
     }
 
-    /// Without APTPL: what is under way at a power loss may be let in by a registration afterwards.
+    /// Excuses all writes in flight at a power loss without APTPL, because a later registration may
+    /// admit them.
     pub(super) fn excuse_writes(&mut self) {
         for token in self.writes.out.keys() {
             self.checkers.deposed_writes.excuse(*token);
         }
     }
 
-    /// Is anything of this nexus under way?
+    /// Returns whether `nexus` has writes in flight.
     pub(super) fn has_writes_of(&self, nexus: Nexus) -> bool {
         self.writes.out.values().any(|write| write.nexus == nexus)
     }

@@ -1,4 +1,5 @@
-//! What was told as done is in the log. That nothing is in it twice is seen when it is written.
+//! Checks that every acknowledged change is in the log. Duplicates are detected when they are
+//! written.
 
 use super::{Checkers, Excuse};
 use crate::cluster::World;
@@ -6,7 +7,8 @@ use quorum_core::ids::Position;
 use quorum_core::node::Answer;
 
 impl Checkers {
-    /// The cluster begins anew with this copy. What only a node that is off had is lost, as the operator was warned.
+    /// Notes that the cluster is recovered from a replica at this position. Changes held only by
+    /// offline nodes are lost, as the operator was warned.
     pub(crate) fn begin_anew(world: &mut World, copy: Position, has_all: bool) {
         world.checkers.everywhere = Position::START;
         let done = &mut world.checkers.done;
@@ -16,7 +18,7 @@ impl Checkers {
         }
     }
 
-    /// A request was answered.
+    /// Records the reply to a request.
     pub(crate) fn answered(&mut self, ticket: u64, answer: &Answer) {
         if let Answer::Done { position, .. } = answer
             && self.writes.contains(&ticket)
@@ -33,7 +35,8 @@ pub(super) fn are_kept(world: &mut World) -> Option<String> {
         if world.truth.database.get(&key).is_some() {
             continue;
         }
-        // A disk that loses what it has acknowledged, and nobody is left who has it.
+        // The loss is excused only if the disk lost the acknowledged write and no replica still has
+        // it.
         if !world.truth.lost.contains(&position) {
             return Some(format!(
                 "request {ticket} was done at {position}, and is lost"

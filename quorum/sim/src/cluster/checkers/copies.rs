@@ -1,4 +1,4 @@
-//! Two copies at one position of one history are equal.
+//! Checks that replicas at the same position of the same history are equal.
 
 use super::{Checkers, Excuse};
 use crate::cluster::World;

@@ -8,27 +8,30 @@ use crate::cluster::World;
 /// A reason to accept what a checker has found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Excuse {
-    /// A new node contends. The record that all nodes know it reached a disk, but is not done.
+    /// A new node contends. The record that all nodes know it has reached a disk, but is not
+    /// committed.
     KnownOnOneDisk,
     /// A readmitted node contends. It has read a stale log from its earlier membership.
     LogOfEarlierMembership,
     /// A node suspects its owner early. It ignores that owner, which was removed from the cluster.
     OwnerWasRemoved,
-    /// A node without a copy takes a record that is not done. It has read the record on a disk.
+    /// A node without a replica adopts an uncommitted record that it read from a disk.
     FirstCopyFromOneDisk,
-    /// A copy has a record that a majority of the disks has, but that no owner reported as done.
+    /// A replica has a record that is on a majority of the disks, but that no owner reported as
+    /// committed.
     OnAMajority,
-    /// The same, but the majority needs a disk that a later epoch has claimed since.
+    /// Like `OnAMajority`, but the majority includes a disk that a later epoch has since claimed.
     OnAMajorityBeforeAClaim,
-    /// The same, but the majority needs a disk that was wiped since.
+    /// Like `OnAMajority`, but the majority includes a disk that has since been wiped.
     OnAMajorityBeforeAWipe,
-    /// A copy is not compared with the others, because the simulator has corrupted it.
+    /// A replica is not compared with the others, because the simulator has corrupted it.
     CorruptedCopy,
     /// An acknowledged change is gone, because the disk lost the write.
     LostByTheDisk,
     /// An acknowledged change may be gone, because the operator recovered without some nodes.
     LostByRecovery,
-    /// Reads may go back, because the disk lost a record that had been applied everywhere.
+    /// Reads may return older data, because the disk lost a record that had been applied
+    /// everywhere.
     ReadsGoBack,
     /// A node that was asked to leave is restarted before the cluster must be healthy.
     RestartAfterLeaving,
@@ -82,8 +85,8 @@ impl Excuse {
     }
 }
 
-/// The names under which [`Report::counts`](crate::cluster::Report::counts) has the cases that a
-/// checker excused.
+/// Returns the keys under which [`Report::counts`](crate::cluster::Report::counts) lists the
+/// excused cases.
 pub fn excuses() -> impl Iterator<Item = &'static str> {
     Excuse::ALL.into_iter().map(Excuse::name)
 }

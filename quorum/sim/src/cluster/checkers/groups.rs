@@ -1,4 +1,5 @@
-//! A group runs on one node at any instant. What is frozen does not run.
+//! Checks that a group runs on at most one node at any instant. A frozen group does not count as
+//! running.
 
 use crate::cluster::World;
 

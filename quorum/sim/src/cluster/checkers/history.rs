@@ -16,7 +16,7 @@ pub(crate) struct History {
     set: BTreeSet<String>,
     /// The last positions of the logs that each host has read.
     read: BTreeSet<(u8, Position)>,
-    /// For each host, the last positions of those logs that named it as a node known to all.
+    /// For each host, the last positions of the logs it read that listed it as known to all nodes.
     read_as_known: BTreeSet<(u8, Position)>,
 }
 
@@ -25,7 +25,7 @@ fn key_of(number: u8, field: &str) -> String {
 }
 
 impl History {
-    /// A disk has stored this record.
+    /// Notes that a disk has stored a record.
     pub(crate) fn note_stored(&mut self, transaction: &Transaction) {
         for effect in transaction.effects() {
             match effect {
@@ -41,7 +41,7 @@ impl History {
         }
     }
 
-    /// A disk has returned this log to a host.
+    /// Notes that a host has read `log` from a disk.
     pub(crate) fn note_read(&mut self, number: u8, log: &Database) {
         self.read.insert((number, log.position()));
         let has = |field| log.get(&key_of(number, field)).is_some();
@@ -54,13 +54,13 @@ impl History {
         self.read.contains(&(number, last))
     }
 
-    /// Whether a record after this admission has declared the node known to all.
+    /// Returns whether a record after `admitted` declared the node known to all.
     pub(super) fn was_declared_known(&self, number: u8, admitted: Position) -> bool {
         let declared = self.deleted.get(&key_of(number, "admitted"));
         declared.is_some_and(|at| *at > admitted)
     }
 
-    /// Whether the host has read a log from before this admission in which it was known to all.
+    /// Returns whether the host has read a log from before `admitted` in which it was known to all.
     pub(super) fn has_read_earlier_membership(&self, number: u8, admitted: Position) -> bool {
         let earlier = (number, Position::START)..(number, admitted);
         self.read_as_known.range(earlier).next().is_some()

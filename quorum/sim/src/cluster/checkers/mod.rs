@@ -1,4 +1,4 @@
-//! What must hold in a cluster, one file for each property.
+//! The invariants of a cluster, with one file per property.
 
 mod answers;
 mod copies;
@@ -23,20 +23,20 @@ use quorum_core::database::{Standing, Transaction};
 use quorum_core::ids::Position;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What the checkers remember, and what they have found.
+/// The checkers' state and findings.
 #[derive(Default)]
 pub struct Checkers {
-    /// What did not hold.
+    /// The violations found so far.
     pub violations: Vec<String>,
-    /// Callers were told that this is everywhere.
+    /// The highest position acknowledged to a client as applied everywhere.
     pub(super) everywhere: Position,
-    /// Requests that write a key of their own, by their number.
+    /// The tickets of the requests that each write a unique key.
     pub(super) writes: BTreeSet<u64>,
-    /// Those of them that were answered with "done", and the record that did it.
+    /// The log position of each acknowledged request in `writes`.
     done: BTreeMap<u64, Position>,
-    /// What each copy was at each position.
+    /// The replica digest seen at each position and epoch mark.
     digests: BTreeMap<(Position, u64), u64>,
-    /// The corrupted copies that were excused, by host and position.
+    /// The corrupted replicas that were excused, by host and position.
     corrupted: BTreeSet<(u8, Position)>,
     pub(super) history: history::History,
     second: rest::Second,
@@ -48,7 +48,7 @@ impl Checkers {
         self.violations.push(format!("{violation} ({at} ms)"));
     }
 
-    /// Something happens.
+    /// Counts an event, and reports a violation if the event rate is excessive.
     pub(super) fn look_at_rest(&mut self, now: Instant, what: impl Fn() -> String) {
         if self.second.is_too_full(now) {
             let mut what = what();
@@ -57,7 +57,7 @@ impl Checkers {
         }
     }
 
-    /// A node has heard of something.
+    /// Runs the checks that follow any input to a node.
     pub(super) fn look_at(world: &mut World, number: u8) {
         let reads = reads::is_no_older_than_everywhere(world, number);
         let copies = copies::is_equal_at_its_position(world, number);
@@ -66,7 +66,7 @@ impl Checkers {
         Self::note(world, [reads, copies, sets, done].into_iter().flatten());
     }
 
-    /// Somebody was told that something is everywhere.
+    /// Checks all nodes for stale reads after a change was acknowledged as applied everywhere.
     pub(super) fn look_at_all(world: &mut World) {
         for number in 1..=u8::try_from(world.hosts.len()).unwrap_or(u8::MAX) {
             let found = reads::is_no_older_than_everywhere(world, number);
@@ -74,25 +74,25 @@ impl Checkers {
         }
     }
 
-    /// Something has started, stopped, frozen or thawed.
+    /// Checks the groups after a start, stop, freeze or thaw.
     pub(super) fn look_at_groups(world: &mut World) {
         let found = groups::run_on_one_node(world);
         Self::note(world, found);
     }
 
-    /// A node suspects an owner that is silent.
+    /// Checks a node that suspects an unreachable owner.
     pub(super) fn look_at_suspicion(world: &mut World, number: u8, owner: u8) {
         let found = rights::is_suspicion_due(world, number, owner);
         Self::note(world, found);
     }
 
-    /// A node begins to contend.
+    /// Checks a node that starts to contend.
     pub(super) fn look_at_contender(world: &mut World, number: u8) {
         let found = rights::may_contend(world, number);
         Self::note(world, found);
     }
 
-    /// The log takes a record, and has not taken it yet.
+    /// Checks a record just before it is added to the log.
     pub(super) fn look_at_order(world: &mut World, transaction: &Transaction) {
         let found = rights::may_order(world, transaction);
         Self::note(world, found);
@@ -104,12 +104,12 @@ impl Checkers {
         }
     }
 
-    /// Does everything run that is to run?
+    /// Returns whether the cluster has fully recovered and runs all wanted groups.
     pub(super) fn is_well(world: &World) -> bool {
         recovery::is_complete(world).is_none()
     }
 
-    /// When everything is healed and has had its time.
+    /// Runs the final checks, after the cluster has had time to recover from all faults.
     pub(super) fn finish(world: &mut World) {
         let found = [answers::are_kept(world), recovery::is_complete(world)];
         Self::note(world, found.into_iter().flatten());

@@ -1,4 +1,5 @@
-//! No node answers with anything older than what somebody was told is everywhere.
+//! Checks that no node serves state older than a change that was acknowledged as applied
+//! everywhere.
 
 use crate::cluster::World;
 

@@ -1,4 +1,4 @@
-//! When everything is healed, everything runs again.
+//! Checks that the cluster recovers fully once all faults are repaired.
 
 use crate::cluster::World;
 use crate::cluster::first::node_name;
@@ -8,14 +8,15 @@ use quorum_core::ids::NodeNumber;
 use quorum_core::membership::Role;
 use quorum_core::views::DiskSet;
 
-/// A node that was told to leave did so. It takes part again when somebody starts its service.
+/// Returns whether a node has left on request. It rejoins only when its service is started again.
 fn has_left(world: &World, number: u8) -> bool {
     let leaving = format!("nodes/{}/leaving", node_name(number));
     let told = world.truth.database.get(&leaving) == Some(&Value::Flag(true));
     told && world.owner() != Some(number)
 }
 
-/// Every node is at the quorum disk, and nobody waits for another one.
+/// Returns a violation unless every node uses the current quorum disk and no disk change is
+/// pending.
 fn is_left_behind(world: &World) -> Option<String> {
     let runs = |machine| world.hosts.get(&machine).is_none_or(Host::is_awake);
     if let Some((_, layout)) = world.next_layout(&world.truth.database, runs) {
@@ -43,7 +44,8 @@ fn is_left_behind(world: &World) -> Option<String> {
     })
 }
 
-/// What each copy and each log says about the nodes and the disks: the reason why nobody contends is usually there.
+/// Describes the nodes and disks in each replica and log, which usually explains why no node
+/// contends.
 fn state(world: &World) -> String {
     let says = |database: &Database| {
         let views = database.views();

@@ -1,12 +1,13 @@
-//! Machines answer each other, and come to rest: a group that goes back and forth would fill the log.
+//! Checks that the state machines become quiescent. A group that moved back and forth forever would
+//! fill the log.
 
 use quorum_core::Instant;
 use std::time::Duration;
 
-/// Within a second so much happens at most. Five nodes at their busiest stay at a tenth of it.
+/// Maximum number of events per second. Five nodes at their busiest reach a tenth of this.
 const MOST: u64 = 50_000;
 
-/// What has happened within this second.
+/// The event count of the current second.
 #[derive(Default)]
 pub(crate) struct Second {
     began: Instant,
@@ -14,7 +15,7 @@ pub(crate) struct Second {
 }
 
 impl Second {
-    /// Something happens. Is it too much?
+    /// Counts an event, and returns whether the limit has just been reached.
     pub(crate) fn is_too_full(&mut self, now: Instant) -> bool {
         if now.saturating_since(self.began) >= Duration::from_secs(1) {
             *self = Self {

@@ -1,4 +1,4 @@
-//! Who contends for the disk, who suspects its owner, and who gives orders has a reason.
+//! Checks that a node contends, suspects its owner or gives orders only when it is entitled to.
 
 use super::Excuse;
 use crate::cluster::World;
@@ -11,24 +11,26 @@ use quorum_core::membership::{Body, Datagram, Says};
 use quorum_core::tenancy::custody::OWNER;
 use std::time::Duration;
 
-/// How long a host has heard nothing of an owner, while it listened.
+/// Tracks how long a running host has received nothing from an owner.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Silence {
     heard_at: Instant,
-    /// The silence counts from here.
+    /// The start of the silence.
     since: Instant,
-    /// The owner that was heard.
+    /// The owner that last reached this host.
     from: u8,
-    /// So long it has stood still since.
+    /// Time that the host has spent stalled since then.
     stood: Duration,
-    /// The latest change of the quorum disk that it knows.
+    /// The latest quorum disk change known to the host.
     disk_since: DiskSince,
 }
 
 impl Silence {
-    /// A datagram has come. Is it the word of an owner with a young proof?
-    /// A grant that a former life of this node has asked for is nobody's, and whoever lacks a change of the quorum disk that this node
-    /// knows owns nothing. With `needs_grants`, as from protocol level 2 on, a heartbeat does not end the silence.
+    /// Handles a datagram, which ends the silence if it comes from an owner with a recent proof.
+    ///
+    /// Grants for an earlier incarnation of this node are ignored, as are senders that missed a
+    /// quorum disk change known to this node. With `needs_grants` (protocol level 2 and later), a
+    /// heartbeat does not end the silence.
     pub(crate) fn hear(
         &mut self,
         now: Instant,
@@ -62,24 +64,24 @@ impl Silence {
         }
     }
 
-    /// The quorum disk was named by this change, or a later one.
+    /// Notes that the host knows of this quorum disk change.
     pub(crate) fn knows(&mut self, since: DiskSince) {
         self.disk_since = self.disk_since.max(since);
     }
 
-    /// The node itself has taken the disk: it misses nobody from before that.
+    /// Resets the silence, because the node has taken the disk itself.
     pub(crate) const fn own(&mut self, now: Instant) {
         (self.heard_at, self.stood, self.from) = (now, Duration::ZERO, 0);
         self.since = now;
     }
 
-    /// The node has stood still for so long, of which it counts this much at the most.
+    /// Notes a stall of `span`, of which at most `counts` counts as silence.
     pub(crate) fn stand(&mut self, span: Duration, counts: Duration) {
         self.stood += span.saturating_sub(counts);
     }
 }
 
-/// A node suspects a silent owner.
+/// Checks that a node has waited long enough before suspecting its owner.
 pub(super) fn is_suspicion_due(world: &mut World, number: u8, owner: u8) -> Option<String> {
     let silence = world.hosts[&number].silence;
     if silence.from != owner {
@@ -88,7 +90,7 @@ pub(super) fn is_suspicion_due(world: &mut World, number: u8, owner: u8) -> Opti
     let listened = world.now.saturating_since(silence.since);
     let listened = listened.saturating_sub(silence.stood);
     let times = &world.times;
-    // Of the time in which it stood still a little counts, and its clock may be wrong.
+    // Allow for clock drift, and for the small part of a stall that the node counts as silence.
     let least = times.suspicion() * 9 / 10;
     let least = least.saturating_sub(times.heartbeat + times.arbitration.lateness);
     if listened >= least {
@@ -105,7 +107,7 @@ pub(super) fn is_suspicion_due(world: &mut World, number: u8, owner: u8) -> Opti
     )
 }
 
-/// A node begins to contend.
+/// Checks that a node is allowed to start contending.
 pub(super) fn may_contend(world: &mut World, number: u8) -> Option<String> {
     let host = &world.hosts[&number];
     let since = world.now.saturating_since(host.started_at);
@@ -128,7 +130,7 @@ pub(super) fn may_contend(world: &mut World, number: u8) -> Option<String> {
     world.unless_excused(excuse, violation)
 }
 
-/// The log takes a record.
+/// Checks that a record's author was allowed to write it.
 pub(super) fn may_order(world: &World, transaction: &Transaction) -> Option<String> {
     let wants = |effect: &Effect| matches!(effect, Effect::Set(key, _) if key.as_str() == "cluster/next_disk");
     if transaction.who == OWNER && transaction.effects().iter().any(wants) {
@@ -137,7 +139,7 @@ pub(super) fn may_order(world: &World, transaction: &Transaction) -> Option<Stri
     let owner = transaction.owner.0;
     let orders = matches!(transaction.what, What::Change(_) | What::Refusal(_));
     let database = &world.truth.database;
-    // Its number may be that of another machine by now, and who was evicted has no key there.
+    // The number may now belong to another machine, and an evicted node has no fingerprint.
     let own = fingerprint(owner);
     let is_other = |name: &str| {
         let of = |what: &str| database.get(&format!("nodes/{name}/{what}"));

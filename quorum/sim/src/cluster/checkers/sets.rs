@@ -1,4 +1,5 @@
-//! A set of quorum disks has one owner, nobody acts by what is not done, and a healed set is whole.
+//! Checks that a set of quorum disks has one owner, that no node acts on an uncommitted record, and
+//! that the set is complete after recovery.
 
 use super::Excuse;
 use crate::cluster::World;
@@ -7,7 +8,8 @@ use quorum_core::ids::Position;
 use quorum_core::membership::Role;
 use quorum_core::views::DiskSet;
 
-/// No two nodes may give orders at one time: each does so from its durable epoch until its proof is too old.
+/// Checks that two nodes never give orders at once. An owner gives orders from when its epoch is
+/// durable until its proof expires.
 pub(super) fn has_one_owner(world: &World, number: u8) -> Option<String> {
     let orders = |number: &u8| {
         let (host, now) = (&world.hosts[number], world.shows(*number));
@@ -25,7 +27,8 @@ pub(super) fn has_one_owner(world: &World, number: u8) -> Option<String> {
     Some(format!("{number} and {other} both give orders"))
 }
 
-/// A copy never has a record that a later owner may lack. Only a node that had no copy at all takes what it finds.
+/// Checks that a replica has no record that a later owner may lack. Only a node without a replica
+/// may adopt whatever it reads.
 pub(super) fn copy_has_only_what_is_done(world: &mut World, number: u8) -> Option<String> {
     let (now, is_past_one_disk) = (world.shows(number), world.is_past_one_disk());
     let host = world.hosts.get_mut(&number)?;
@@ -33,7 +36,7 @@ pub(super) fn copy_has_only_what_is_done(world: &mut World, number: u8) -> Optio
     let position = node.copy().position();
     let before = std::mem::replace(&mut host.checked, position);
     let is_member = matches!(node.role(now), Role::Member { .. });
-    // A single disk may lose a record that a copy has.
+    // A single disk may lose a record that a replica has.
     if !is_past_one_disk || position == before {
         return None;
     }
@@ -44,7 +47,7 @@ pub(super) fn copy_has_only_what_is_done(world: &mut World, number: u8) -> Optio
     let excuse = if is_first && world.checkers.history.has_read(number, position) {
         Some(Excuse::FirstCopyFromOneDisk)
     } else {
-        // The record itself decides which disks count for it.
+        // The record itself determines which disks vote on it.
         let copy = world.hosts[&number].node.as_ref()?.views();
         let set = copy.cluster.disks.as_ref();
         set.and_then(|set| was_on_a_majority(world, set, position))
@@ -53,7 +56,8 @@ pub(super) fn copy_has_only_what_is_done(world: &mut World, number: u8) -> Optio
     world.unless_excused(excuse, violation)
 }
 
-/// The owner of a record may have died before it learned that a majority of the disks has it.
+/// Returns an excuse if the record reached a majority of the disks, since its owner may have died
+/// before learning that.
 fn was_on_a_majority(world: &World, set: &DiskSet, position: Position) -> Option<Excuse> {
     let covers = |last: Position| last >= position && last.epoch == position.epoch;
     let has = |disk: &QuorumDisk| disk.unclaimed_end().is_some_and(covers);
@@ -76,7 +80,7 @@ fn was_on_a_majority(world: &World, set: &DiskSet, position: Position) -> Option
     }
 }
 
-/// When everything is healed, the set is the one that was wanted, and the owner writes to each of its disks.
+/// Checks that, after recovery, the set is the requested one and the owner writes to all its disks.
 pub(super) fn is_unsettled(world: &World, set: &DiskSet) -> Option<String> {
     if set.aim() != set.present || !set.silent.is_empty() {
         return Some(format!("the disks are {set:?} after everything was healed"));

@@ -1,4 +1,5 @@
-//! Each checker reports a violation in a healthy cluster that was sabotaged for it.
+//! Sabotages a healthy cluster in one way per checker, and expects that checker to report a
+//! violation.
 
 use super::{Checkers, Excuse, rights, sets};
 use crate::clock::Clock;
@@ -18,7 +19,7 @@ use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Three nodes that have not started, and a fourth machine outside the cluster.
+/// Creates three stopped nodes, and a fourth machine outside the cluster.
 fn stopped() -> World {
     let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
     let clocks = [Clock::default(); 4];
@@ -66,7 +67,7 @@ fn key(text: &str) -> Key {
     Key::of(&text.split('/').collect::<Vec<_>>()).unwrap()
 }
 
-/// A record that follows this database, and that no owner has written.
+/// Builds a record that follows `database` but that no owner has written.
 fn record_after(database: &Database, effect: Effect) -> Transaction {
     let previous = database.position();
     let place = previous.place + 1;

@@ -1,20 +1,21 @@
-//! A database that starts closed, on a whole cluster: the shipped stewards ask the shipped nodes,
-//! so leases end and owners change for real while starts fail and copies are rolled back.
+//! Simulates a replicated database, whose primary starts closed, on a full cluster. The production
+//! replica controllers talk to production nodes, so leases really expire and owners change while
+//! starts fail and copies are rolled back.
 //!
-//! Like PostgreSQL, a standby confirms writes by their positions alone, so a copy that follows a
-//! primary of another history loses writes here too.
+//! As in PostgreSQL, a standby confirms writes by position alone, so a copy that follows a primary
+//! with a different history loses writes here too.
 //!
-//! | checked whenever a primary opens or acknowledges | |
-//! |---|---|
-//! | it has every acknowledged write | unless an operator has given them up |
-//! | or else it was rolled back | and no current copy with all of them was heard during its start |
+//! Whenever a primary opens or acknowledges a write, one of these must hold:
+//! * The primary has every acknowledged write, except those that an operator has given up.
+//! * The primary was rolled back, and no current copy with all the writes was reachable during its
+//!   start.
 //!
-//! | file | what it has |
+//! | file | contents |
 //! |---|---|
 //! | `server` | one node's data, server and worker |
-//! | `service` | what the service of a node does for them |
-//! | `random` | worlds from a seed |
-//! | `script` (feature) | worlds as text |
+//! | `service` | the part of a node's service that manages them |
+//! | `random` | seeded random worlds |
+//! | `script` (feature) | scripted worlds |
 
 mod random;
 #[cfg(feature = "script")]
@@ -43,22 +44,22 @@ use std::time::Duration;
 const GROUP: &str = "db";
 const RESOURCE: &str = "data";
 const TICK: Duration = Duration::from_millis(20);
-/// The monitors take this long for an order, which is the time that an orderly stop has.
+/// How long the monitors take to execute an order, and so the time available for a clean stop.
 const ORDERS_TAKE: Duration = Duration::from_millis(200);
 
-/// A cluster of three nodes, and the servers of those that keep a copy.
+/// A three-node cluster, with a server on each node that keeps a copy.
 struct Databases {
     world: World,
     servers: BTreeMap<u8, Server>,
     acknowledged: BTreeSet<u64>,
-    /// Numbers writes, starts and workers.
+    /// The source of unique IDs for writes, starts and workers.
     counter: u64,
-    /// In how many of a thousand ticks a service, a worker or a connection does nothing.
+    /// Rate of ticks that a service, worker or connection skips, per thousand.
     lazy: u64,
     /// Breaks a rule on purpose: following a closed primary counts as proof against a rollback.
     closed_vouches: bool,
     tally: DatabaseTally,
-    /// What the stewards have decided.
+    /// The trace of the replica controllers' decisions.
     lines: Vec<String>,
 }
 
@@ -144,7 +145,8 @@ impl Databases {
         }
     }
 
-    /// The worker is there as long as the monitor has its unit, and its primary ends with it.
+    /// Keeps a worker alive exactly while the monitor has its unit. The primary terminates with its
+    /// worker.
     fn follow_monitor(&mut self, number: u8) {
         let monitors = &self.world.hosts[&number].monitors;
         let (boot, found) = (monitors.boot, monitors.found());
@@ -162,7 +164,7 @@ impl Databases {
         server.is_frozen = found.is_some_and(|found| found.frozen);
     }
 
-    /// The resource fails on this node.
+    /// Fails the resource on a node.
     fn fail(&mut self, number: u8, why: &str) {
         let server = self.server(number);
         server.end_primary();
@@ -180,7 +182,7 @@ impl Databases {
             .monitors_say(number, [News::Failed(unit, why.into())]);
     }
 
-    /// The worker does what the service has allowed, and stops when its group is released.
+    /// Advances a worker as far as the service allows, and stops it when its group is released.
     fn work(&mut self, number: u8) {
         let host = &self.world.hosts[&number];
         let group = host
@@ -215,7 +217,7 @@ impl Databases {
         }
     }
 
-    /// The primary that this standby receives from.
+    /// Returns the primary from which a standby is streaming.
     fn source(&self, standby: u8) -> Option<u8> {
         let own = &self.servers[&standby];
         let Run::Standby(Some((number, name, _))) = own.run else {
@@ -239,7 +241,7 @@ impl Databases {
         }
     }
 
-    /// A client writes to this node. Returns the number of the write, if the node takes it.
+    /// Sends a client write to a node. Returns the write's ID if the node accepts it.
     fn write(&mut self, number: u8) -> Option<u64> {
         let write = self.count();
         let server = self.server(number);
@@ -286,7 +288,7 @@ impl Databases {
         log.is_superset(&self.acknowledged)
     }
 
-    /// The acknowledged writes that this copy lacks are gone. Returns how many.
+    /// Discards the acknowledged writes that a node's copy lacks, and returns their number.
     fn give_up_writes(&mut self, number: u8) -> u64 {
         let (log, before) = (&self.servers[&number].disk.log, self.acknowledged.len());
         self.acknowledged.retain(|write| log.contains(write));
@@ -316,7 +318,7 @@ impl Databases {
         self.world.checkers.blame(self.world.now, text);
     }
 
-    /// Whether the group is open, and every copy that can be current is.
+    /// Returns whether the group is open and every eligible copy is current.
     fn is_well(&self) -> bool {
         let record = self
             .group()
@@ -332,7 +334,7 @@ impl Databases {
         })
     }
 
-    /// Where the group is open, and its record.
+    /// Describes where the group is open and which copies are current.
     fn summary(&self) -> String {
         let open = self.servers.iter().find(|(_, server)| server.is_open());
         let open = open.map_or("nowhere".into(), |(number, _)| {

@@ -1,5 +1,5 @@
-//! Worlds from a seed: faults of the cluster, of the servers and of the administrator, then
-//! healing.
+//! Seeded random worlds with cluster faults, server faults and operator mistakes, followed by
+//! recovery.
 
 use super::server::{Disk, Run};
 use super::{Databases, GROUP};
@@ -13,30 +13,30 @@ use std::time::Duration;
 
 const FAULTS: u32 = 25;
 
-/// What has happened in a world with a database.
+/// The statistics of a world with a database.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct DatabaseTally {
-    /// The writes that were acknowledged and are still there.
+    /// Number of acknowledged writes that survived.
     pub writes: u64,
-    /// The primaries that have opened.
+    /// Number of primaries that opened.
     pub openings: u64,
-    /// The starts and primaries that have failed.
+    /// Number of failed starts and failed primaries.
     pub failed_starts: u64,
-    /// The copies that were put back to an earlier state.
+    /// Number of copies that were rolled back.
     pub rollbacks: u64,
-    /// The owners that the cluster has had.
+    /// Number of owners that the cluster has had.
     pub owners: u64,
-    /// The acknowledged writes that an operator has given up.
+    /// Number of acknowledged writes that an operator gave up.
     pub discarded: u64,
-    /// Those that were lost by a rollback that nothing could show.
+    /// Number of acknowledged writes lost to an undetectable rollback.
     pub unseen: u64,
 }
 
-/// Plays the world of this seed.
+/// Runs the world generated from `seed`.
 ///
 /// # Errors
-/// The property that was broken, and the last decisions before that.
+/// Returns the violated property and the decisions that preceded it.
 pub fn run_with_database(seed: u64) -> Result<DatabaseTally, String> {
     let mut rng = Rng(seed);
     let modes = [
@@ -86,7 +86,7 @@ pub fn run_with_database(seed: u64) -> Result<DatabaseTally, String> {
 }
 
 impl Databases {
-    /// The server on this node ends, whatever it is.
+    /// Crashes a node's server, whether primary or standby.
     pub(super) fn crash(&mut self, number: u8) {
         if matches!(self.servers[&number].run, Run::Primary(_)) {
             self.fail(number, "its server has crashed");
@@ -95,7 +95,7 @@ impl Databases {
         (server.run, server.is_vouched) = (Run::Off, false);
     }
 
-    /// Somebody puts other data in the place of this copy, after ending its server.
+    /// Terminates a node's server and replaces its data.
     pub(super) fn replace(&mut self, number: u8, disk: Disk) {
         self.crash(number);
         if self.servers[&number]
@@ -183,7 +183,7 @@ impl Databases {
         false
     }
 
-    /// Everything is mended. Only a world in which copies were rolled back may need an operator.
+    /// Repairs all faults. Only a world with rolled-back copies may need operator action.
     fn heal(&mut self) {
         self.lazy = 0;
         mend(&mut self.world);

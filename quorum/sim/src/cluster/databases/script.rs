@@ -1,17 +1,17 @@
-//! The scripts under `testscripts/databases`.
+//! Runs the scripts in `testscripts/databases`.
 //!
 //! ```text
-//! copies N [KEY=VALUE…]     db is open on a, with N copies and these settings
-//! run [SECONDS]             time passes; prints what the stewards decide, and the result
-//! write N                   a client writes there
-//! off N… | on N…            its power
-//! crash N                   its server ends
-//! by-hand N                 somebody restarts its primary by hand, and a client writes to that
-//! fails N start|open|never  when its starts fail: before the server runs, or after their entry
-//! slow N                    its standby stays connected, and stores nothing
-//! save N | put-back N [M]   a snapshot of its data; N gets its own, or that of M
-//! other N                   it gets another database
-//! closed-vouches            breaks the rule that only an open primary vouches for its standbys
+//! copies N [KEY=VALUE…]     opens db on a, with N copies and these settings
+//! run [SECONDS]             advances time; prints the controllers' decisions and the result
+//! write N                   a client writes to N
+//! off N… | on N…            powers nodes off or on
+//! crash N                   N's server crashes
+//! by-hand N                 an operator restarts N's primary manually, and a client writes
+//! fails N start|open|never  N's starts fail before the server runs, or after their log entry
+//! slow N                    N's standby stays connected but stores nothing
+//! save N | put-back N [M]   snapshots N's data; restores N's or M's snapshot on N
+//! other N                   gives N a different database
+//! closed-vouches            breaks the rule that only an open primary vouches for standbys
 //! qctl NOUN VERB …          an operator's command
 //! ```
 
@@ -27,7 +27,7 @@ use std::time::Duration;
 
 const MOMENT: Duration = Duration::from_millis(100);
 
-/// Plays one script.
+/// The runner for one script.
 #[derive(Default)]
 pub struct DatabaseScript(Option<Databases>);
 

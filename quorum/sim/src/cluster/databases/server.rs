@@ -9,12 +9,12 @@ use std::collections::BTreeSet;
 
 #[derive(Clone, Default, Debug)]
 pub(super) struct Disk {
-    /// `None` while it is empty.
+    /// The database's identity, or `None` while the disk is empty.
     pub(super) identity: Option<u64>,
     pub(super) starts: Vec<(u64, u64)>,
-    /// The numbers of its writes. A position is a length of this.
+    /// The IDs of the stored writes. A position is a length of this list.
     pub(super) log: Vec<u64>,
-    /// Somebody has put it back, and it has not been current since.
+    /// Whether the data was rolled back and has not been current since.
     pub(super) is_rolled_back: bool,
 }
 
@@ -29,23 +29,23 @@ impl Disk {
 pub(super) enum Run {
     #[default]
     Off,
-    /// With the node, the start and the assignment of the primary that it is attached to.
+    /// A standby, with the node, start ID and assignment of the primary that it is attached to.
     Standby(Option<(u8, u64, Position)>),
-    /// With the name of its start.
+    /// A primary, with its start ID.
     Primary(u64),
 }
 
 #[derive(Debug)]
 pub(super) struct Worker {
     pub(super) unit: Unit,
-    /// No other worker has this number.
+    /// The worker's unique ID.
     pub(super) id: u64,
-    /// The name of its start, once the service has allowed that.
+    /// The start ID, once the service has allowed the start.
     pub(super) start: Option<u64>,
     pub(super) phase: Phase,
     /// When the service first saw this phase.
     pub(super) since: Option<Instant>,
-    /// The other current copies whose nodes were heard throughout its start.
+    /// The other current copies whose nodes were reachable throughout the start.
     pub(super) heard: Option<BTreeSet<String>>,
 }
 
@@ -65,26 +65,26 @@ impl Worker {
 #[derive(Default, Debug)]
 pub(super) struct Server {
     pub(super) disk: Disk,
-    /// A snapshot that somebody has made.
+    /// A saved snapshot of the data.
     pub(super) saved: Option<Disk>,
-    /// The last accepted loss that its data has followed.
+    /// The last accepted loss that the data reflects.
     pub(super) history: Option<Position>,
-    /// The start of its machine.
+    /// The boot number of the server's machine.
     pub(super) boot: u64,
     pub(super) run: Run,
     pub(super) is_vouched: bool,
     pub(super) is_frozen: bool,
-    /// It has no connection to the other servers.
+    /// Whether the server is disconnected from the other servers.
     pub(super) is_cut: bool,
-    /// It is connected, and stores nothing.
+    /// Whether the server stays connected but stores nothing.
     pub(super) is_slow: bool,
-    /// Its starts fail in this phase: before the server runs, or after the entry.
+    /// The phase in which starts fail: before the server runs, or after the log entry.
     pub(super) fails_in: Option<Phase>,
     pub(super) awaited: BTreeSet<String>,
     pub(super) acks: Option<usize>,
-    /// Every write behind this position waits for them.
+    /// The position after which every write waits for the `awaited` standbys.
     pub(super) awaited_from: usize,
-    /// The writes that wait, with their positions.
+    /// The unacknowledged writes, with their positions.
     pub(super) pending: Vec<(u64, usize)>,
     pub(super) worker: Option<Worker>,
     pub(super) service: Service,

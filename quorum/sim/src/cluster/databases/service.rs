@@ -1,5 +1,5 @@
-//! What the service of a node does for its copy: it inspects, reports, and carries out the
-//! steward's actions.
+//! Models how a node's service manages its copy: it inspects the copy, reports to its peers, and
+//! executes the replica controller's actions.
 
 use super::server::{Disk, Run};
 use super::{Databases, GROUP, RESOURCE};
@@ -16,7 +16,7 @@ use std::time::Duration;
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 const MARK_EVERY: Duration = Duration::from_secs(20);
 
-/// What a service forgets when it ends.
+/// A service's in-memory state, which is lost when it exits.
 #[derive(Default, Debug)]
 pub(super) struct Service {
     life: u64,
@@ -28,12 +28,13 @@ pub(super) struct Service {
     heard: BTreeMap<u8, Report>,
 }
 
-/// A question of a start or a stop: its assignment, its worker, and whether that stops.
+/// Identifies the peer query of a start or stop: the assignment, the worker ID, and whether the
+/// worker is stopping.
 type Asked = (Position, u64, bool);
 
 #[derive(Clone, Default, Debug)]
 struct Report {
-    /// Of a primary: its assignment, whether it is open, and its history.
+    /// For a primary: its assignment, whether it is open, and its history.
     leads: Option<(Position, bool, Lineage)>,
     asks: Option<Asked>,
     answers: Option<(Asked, Option<Lineage>)>,
@@ -120,7 +121,7 @@ impl Databases {
         Some(duty)
     }
 
-    /// The node that has the group, and what it has reported under that assignment.
+    /// Returns the group's assigned node, and its report for that assignment.
     fn holder(&self, number: u8, duty: &Duty) -> Option<(u8, Report)> {
         let assignment = duty.assignment.as_ref()?;
         let mut heard = self.servers[&number].service.heard.iter();
@@ -327,7 +328,8 @@ impl Databases {
         self.server(number).disk.is_rolled_back = false;
     }
 
-    /// Follows the primary, if that is reached with the password that it has reported.
+    /// Attaches a standby to the primary, if the primary is reachable and still runs the start that
+    /// it reported.
     fn attach(&mut self, number: u8, duty: &Duty, may_give_up: bool) {
         let holder = self.holder(number, duty);
         let Some((source, (at, _, theirs))) =

@@ -1,22 +1,24 @@
-//! libvirt and QEMU: a migration takes one phase at a time, and may fail between any two.
+//! A model of libvirt and QEMU, in which a migration advances in phases and may fail between any
+//! two.
 
 use crate::cluster::World;
 use crate::cluster::step::Step;
 use quorum_core::resource::Unit;
 use std::time::Duration;
 
-/// From one phase to the next.
+/// The duration of one phase.
 const PHASE: Duration = Duration::from_millis(30);
-/// A migration that makes no progress fails after this many phases: that is the keepalive of `virsh`.
+/// Number of phases without progress after which a migration fails. Models the keepalive of
+/// `virsh`.
 const STALLS_MAX: u32 = 260;
 
-/// A process of the guest.
+/// A QEMU process of the guest.
 pub(super) struct Qemu {
     pub(super) is_paused: bool,
     pub(super) is_frozen: bool,
-    /// It is a copy that is not complete.
+    /// Whether the process is an incomplete incoming copy.
     pub(super) is_incoming: bool,
-    /// Which state of the guest's memory it has.
+    /// The version of the guest's memory in this process.
     pub(super) memory: u64,
 }
 
@@ -26,7 +28,7 @@ impl Qemu {
     }
 }
 
-/// How far a migration is.
+/// The progress of a migration.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Phase {
     Begun,
@@ -38,14 +40,14 @@ pub(super) enum Phase {
     Taken,
 }
 
-/// A migration that libvirt has not ended.
+/// A migration in progress.
 pub(super) struct Transfer {
     pub(super) from: u8,
     to: u8,
-    /// The worker whose `virsh` leads it.
+    /// The worker whose `virsh` controls the migration.
     worker: Unit,
     pub(super) phase: Phase,
-    /// The connection between the two has broken.
+    /// Whether the connection between source and target has failed.
     pub(super) is_broken: bool,
     stalls: u32,
 }
@@ -65,7 +67,7 @@ impl World {
         self.later(PHASE, Step::Libvirt(from));
     }
 
-    /// libvirt on this host takes the next step of its migration.
+    /// Runs the next step of the migration from host `from`.
     pub(in crate::cluster) fn libvirt_goes_on(&mut self, from: u8) {
         let Some(index) = self
             .guests
@@ -83,7 +85,7 @@ impl World {
         self.tend_guests();
     }
 
-    /// False when libvirt has ended the migration.
+    /// Advances a migration. Returns false once libvirt has finished or aborted it.
     fn advance(&mut self, transfer: &mut Transfer) -> bool {
         let (from, to, phase) = (transfer.from, transfer.to, transfer.phase);
         let virsh = self.hosts[&from].monitors.is_frozen(&transfer.worker);
@@ -98,7 +100,7 @@ impl World {
         let has_copy = match phase {
             Phase::Begun => copy.is_none() && is_on,
             Phase::Copying | Phase::Paused => copy.is_some(),
-            // The reply of the target is on its way, whatever has become of the copy since.
+            // The target's reply is already in flight, even if the copy has died since.
             Phase::Taken => true,
         };
         let fails = transfer.is_broken
@@ -158,7 +160,8 @@ impl World {
         true
     }
 
-    /// A complete copy stays on the target, and that is what makes a resumed source dangerous.
+    /// Fails a migration. A complete copy stays on the target, which makes resuming the source
+    /// dangerous.
     fn fail_transfer(&mut self, transfer: &Transfer, is_led: bool) {
         self.count("migration fails");
         let guests = &mut self.guests;

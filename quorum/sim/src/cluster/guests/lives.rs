@@ -1,4 +1,5 @@
-//! Three nodes and a guest that somebody moves: one fault at every moment of that, and many faults at random.
+//! Migration scenarios with three nodes and a guest: a single fault at every possible moment, and
+//! many faults at random.
 
 use super::GROUP;
 use crate::clock::Clock;
@@ -18,22 +19,23 @@ use quorum_core::times::{ClusterTimes, Profile};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-/// Source and target, and whether the group has a second resource. The first node owns the quorum disk.
+/// Source and target, and whether the group has a second resource. The first node owns the quorum
+/// disk.
 const MOVES: [(u8, u8, bool); 3] = [(1, 2, false), (2, 1, false), (2, 3, true)];
-/// A migration without a fault is over after this time.
+/// Maximum duration of a fault-free migration.
 const MIGRATION: Duration = Duration::from_millis(500);
 const LATE: Duration = Duration::from_secs(2);
-/// The keepalive of `virsh`, and the time after which the source restarts libvirt.
+/// The keepalive of `virsh`, plus the time after which the source restarts libvirt.
 const MISSING: Duration = Duration::from_secs(18);
 
-/// What a fault may cost.
+/// The worst acceptable impact of a fault.
 #[derive(Clone, Copy)]
 enum Price {
-    /// The guest keeps its memory, and stands still for at most a migration longer than this.
+    /// The guest keeps its memory, and pauses for at most this time plus one migration.
     Pause(Duration),
-    /// It may boot again, and is away for at most a failover.
+    /// The guest may reboot, and is down for at most one failover.
     Failover,
-    /// The same, after the fault has been mended.
+    /// Like `Failover`, but counted from the repair of the fault.
     Outage,
 }
 
@@ -155,7 +157,7 @@ fn end_qemu(world: &mut World, number: u8) {
 }
 
 impl World {
-    /// Three nodes, and a guest that runs on this one.
+    /// Creates three nodes, with a guest running on node `on`.
     pub(super) fn with_guest(
         on: u8,
         has_other: bool,
@@ -164,7 +166,7 @@ impl World {
         tells: bool,
     ) -> Self {
         let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
-        // Migrations are played at the oldest protocol level and at the newest.
+        // Cover both the oldest and the newest protocol level.
         let level = if seed % 2 == 1 {
             Level::ONE
         } else {
@@ -218,7 +220,8 @@ impl World {
             .for_each(|one| one.is_broken = true);
     }
 
-    /// When everything is healed the guest runs where the log says, and nothing else of it is left.
+    /// Repairs all faults, and checks that the guest runs on its assigned node with no leftovers
+    /// elsewhere.
     fn finish_with_guest(&mut self) {
         mend(self);
         let unfinished = |world: &Self| {
@@ -248,7 +251,7 @@ impl World {
     }
 }
 
-/// So many things happen during each of the moves.
+/// Returns the number of events during each of the moves.
 fn moments() -> [u64; MOVES.len()] {
     static MOMENTS: OnceLock<[u64; MOVES.len()]> = OnceLock::new();
     *MOMENTS.get_or_init(|| {
@@ -267,13 +270,14 @@ fn moments() -> [u64; MOVES.len()] {
     })
 }
 
-/// So many lives have a guest. Their numbers follow those of [`lives`](crate::cluster::lives).
+/// Returns the number of scenarios with a guest. They are numbered after those of
+/// [`lives`](crate::cluster::lives).
 #[must_use]
 pub fn lives_with_guests() -> u64 {
     moments().iter().sum::<u64>() * FAULTS.len() as u64
 }
 
-/// The life with this number, below [`lives_with_guests`].
+/// Runs scenario `number`, which must be below [`lives_with_guests`].
 pub(in crate::cluster) fn one_fault(number: u64, guards: Guards, tells: bool) -> Report {
     let count = FAULTS.len() as u64;
     let (name, price, fault) = FAULTS[usize::try_from(number % count).unwrap_or(0)];
@@ -291,7 +295,7 @@ pub(in crate::cluster) fn one_fault(number: u64, guards: Guards, tells: bool) ->
     let lasts = MIGRATION + times.lease * 2;
     world.run(lasts);
     world.finish_with_guest();
-    // The owner is lost, another node takes the disk, and the last lease ends.
+    // The owner is lost, another node takes the disk, and the last lease expires.
     let failover = times.turn() + times.elsewhere(times.lease) + times.stop(true);
     let (boots, most) = match price {
         Price::Pause(pause) => (1, pause + MIGRATION),
@@ -308,7 +312,7 @@ pub(in crate::cluster) fn one_fault(number: u64, guards: Guards, tells: bool) ->
     Report::of(world)
 }
 
-/// A guest that is moved again and again while those faults come at random, from one seed.
+/// Migrates a guest repeatedly under random faults generated from `seed`.
 #[must_use]
 pub fn run_with_guests(seed: u64, guards: Guards, tells: bool) -> Report {
     let mut rng = Rng(seed);

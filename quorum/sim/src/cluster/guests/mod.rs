@@ -1,14 +1,14 @@
-//! A guest that migrates: the shipped nodes, with a model of libvirt and of the workers that drive it.
+//! Simulates live migration with the production nodes and a model of libvirt and its workers.
 //!
-//! | file | what it does |
+//! | file | contents |
 //! |---|---|
-//! | `libvirt` | the processes of the guest, and a migration between them, phase by phase |
-//! | `workers` | the resource and the steps of a migration, as `quorum::kinds::vm` does them |
-//! | `lives` | one fault at every moment of a migration, and random worlds |
-//! | `script` | such worlds as text |
+//! | `libvirt` | the guest's processes, and the phases of a migration |
+//! | `workers` | the resource and the migration steps, modelled on `quorum::kinds::vm` |
+//! | `scenarios` | one fault at every moment of a migration, and random worlds |
+//! | `script` | scripted worlds |
 //!
-//! What must hold: two processes of the guest never run at once, none continues from old memory,
-//! and the cluster boots none beside one that an administrator has started.
+//! Invariants: two processes of the guest never run at once, none resumes from stale memory, and
+//! the cluster never boots the guest while a manually started instance is running.
 
 mod libvirt;
 mod lives;
@@ -34,45 +34,46 @@ use std::time::Duration;
 /// The group of the guest.
 const GROUP: &str = "web";
 
-/// The guest, on all hosts.
+/// The guest's state across all hosts.
 #[derive(Default)]
 pub(super) struct Guests {
-    /// This world has one.
+    /// Whether this world has a guest.
     is_there: bool,
     sites: BTreeMap<u8, Site>,
     transfers: Vec<Transfer>,
-    /// The memory of the process that has run last.
+    /// The memory version of the process that ran last.
     newest: u64,
     boots: u64,
-    /// Since when no process has run, and the longest such time after the first boot.
+    /// The start of the current downtime. `longest_down` is the longest one after the first boot.
     down_since: Option<Instant>,
     longest_down: Duration,
-    /// libvirt takes no further step of a migration once it has reached this phase.
+    /// The phase at which libvirt stops advancing a migration.
     holds_at: Option<Phase>,
-    /// libvirt leaves the source paused when a migration fails. Otherwise it resumes it, whatever the target has.
+    /// Whether libvirt leaves the source paused after a failed migration. Otherwise it resumes the
+    /// source, regardless of the target's state.
     leaves_paused: bool,
-    /// libvirt does not answer until then.
+    /// The time until which libvirt is unresponsive.
     silent_until: Instant,
-    /// What has happened, for scripts.
+    /// The trace lines for scripts.
     told: Vec<String>,
 }
 
-/// What one host has of the guest. A loss of power takes all of it.
+/// The guest's state on one host, all of which is lost with power.
 #[derive(Default)]
 struct Site {
-    /// The start of the host that this is of.
+    /// The host boot to which this state belongs.
     boot: u64,
     qemu: Option<Qemu>,
-    /// An administrator has started the guest here.
+    /// Whether an administrator has started the guest manually on this host.
     has_foreign: bool,
-    /// The worker that freezes and ends the process.
+    /// The worker that freezes and terminates the process.
     holder: Option<Unit>,
-    /// The last migration that was begun here, and its verdict.
+    /// The last outgoing migration, and its verdict.
     sent: Option<(Position, Option<Verdict>)>,
-    /// libvirt has logged that the guest of that migration has left.
+    /// Whether libvirt has logged that the guest left in that migration.
     has_left: bool,
     cancelled: Option<Position>,
-    /// The workers that are online, with what they have said.
+    /// The online workers, with their status texts.
     online: BTreeMap<Unit, String>,
     /// The workers whose `virsh migrate` has been started.
     sending: BTreeSet<Unit>,
@@ -95,7 +96,7 @@ impl Guests {
 }
 
 impl World {
-    /// Something may have started, stopped, frozen or thawed.
+    /// Checks the invariants after a possible start, stop, freeze or thaw.
     fn look_at_guest(&mut self) {
         let (now, guests) = (self.now, &mut self.guests);
         let violation = match guests.running()[..] {
@@ -129,7 +130,7 @@ mod tests {
     use quorum_core::arbitration::Mode;
     use quorum_core::times::{ClusterTimes, Profile};
 
-    /// What the checker reports when processes with these states of memory run, one on each host.
+    /// Returns the violations for running processes with these memory versions, one per host.
     fn violations(memories: &[u64]) -> Vec<String> {
         let times = ClusterTimes::of(Profile::Default, Mode::Persistent);
         let mut world = World::new(Mode::Persistent, times, &[Clock::default(); 2], 2, &[], 1);

@@ -1,19 +1,20 @@
-//! A world with a guest, as text. Each command prints the records and the guest's changes that have followed it.
+//! Scripted worlds with a guest. Each command prints the resulting log records and guest events.
 //!
 //! ```text
-//! guest N [other]         three nodes, of which a owns the quorum disk; the guest runs on N, perhaps beside another resource
-//! move N | stop | leave N what an operator asks for
-//! until PHASE             libvirt gets as far, and waits: copying, paused, taken
-//! until left              libvirt ends the guest on the source
-//! until WORD              the log has a record with this word
-//! go                      libvirt goes on
-//! break [paused]          the migration fails, and libvirt resumes the source, or leaves it paused
-//! power N | boot N        a host loses its power, or starts again
-//! stall N D | restart N   its service stands still for so long, or starts again
-//! by-hand N on|off        an administrator starts the guest on N with virsh, or ends it there
-//! crash N                 the cluster's process of the guest dies
-//! disk silent|answers     the quorum disk
-//! wait D                  time passes
+//! guest N [other]         three nodes, with a as owner and the guest on N;
+//!                         `other` adds a second resource to the group
+//! move N | stop | leave N operator requests
+//! until PHASE             libvirt advances to PHASE and waits: copying, paused, taken
+//! until left              runs until libvirt terminates the guest on the source
+//! until WORD              runs until a log record contains WORD
+//! go                      libvirt continues
+//! break [paused]          the migration fails; libvirt resumes the source unless `paused`
+//! power N | boot N        N loses power, or boots
+//! stall N D | restart N   N's service stalls for D, or restarts
+//! by-hand N on|off        an administrator starts or stops the guest on N with virsh
+//! crash N                 the cluster's guest process on N dies
+//! disk silent|answers     whether the quorum disk responds
+//! wait D                  advances time
 //! ```
 
 use super::GROUP;
@@ -31,7 +32,7 @@ use std::time::Duration;
 
 const STEP: Duration = Duration::from_millis(1);
 
-/// Plays a script with a guest.
+/// The runner for a script with a guest.
 #[derive(Default)]
 pub struct GuestScript(Option<World>);
 
@@ -41,7 +42,7 @@ fn number(name: &str) -> Result<u8, String> {
 }
 
 impl World {
-    /// Lets at most so much time pass, until this is true of the world and of what has happened.
+    /// Runs for at most `most`, until `is_done` accepts the world and the output so far.
     fn play(&mut self, most: Duration, is_done: impl Fn(&Self, &str) -> bool) -> (String, bool) {
         let (end, mut text) = (self.now + most, String::new());
         loop {

@@ -13,12 +13,13 @@ fn is_of_guest(unit: &Unit) -> bool {
 }
 
 impl World {
-    /// The monitors report a start at once, and these workers take their time.
+    /// Returns whether `news` is a premature `Online`. The simulated monitors report a start at
+    /// once, but guest workers need time.
     pub(in crate::cluster) fn comes_too_early(&self, news: &News) -> bool {
         self.guests.is_there && matches!(news, News::Online(unit) if is_of_guest(unit))
     }
 
-    /// A service that has just started hears again what the steps have said.
+    /// Resends the migration steps' verdicts to a service that has just started.
     pub(in crate::cluster) fn repeat_verdicts(&mut self, number: u8) {
         let online = self
             .guests
@@ -36,7 +37,7 @@ impl World {
         self.later(Duration::ZERO, Happening::Monitors(number, life, news));
     }
 
-    /// Every worker does what it can do now.
+    /// Advances every worker as far as possible.
     pub(in crate::cluster) fn tend_guests(&mut self) {
         if !self.guests.is_there {
             return;
@@ -56,7 +57,7 @@ impl World {
         }
     }
 
-    /// The process is frozen with its holder, and ends with it.
+    /// Freezes, thaws or terminates the guest's process along with the worker that holds it.
     fn follow_monitors(&mut self, number: u8) {
         let monitors = &self.hosts[&number].monitors;
         let site = self.guests.site(number);
@@ -146,7 +147,7 @@ impl World {
             is_incoming: false,
             memory: fresh,
         });
-        // A migration into the process that was here fails.
+        // A migration into the replaced process fails.
         guests
             .transfers
             .iter_mut()
@@ -159,7 +160,7 @@ impl World {
         }
     }
 
-    /// None while the step is at work.
+    /// Runs a migration step. Returns `None` while the step is in progress.
     fn step(&mut self, number: u8, unit: &Unit, spec: &Spec, step: Step) -> Option<Verdict> {
         let site = self.guests.site(number);
         let runs = site.qemu.as_ref().is_some_and(|qemu| !qemu.is_paused);

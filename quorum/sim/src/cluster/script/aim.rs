@@ -1,4 +1,5 @@
-//! What makes one rule matter: inputs and faults that random worlds meet too seldom.
+//! Script commands that target specific rules, with inputs and faults that are too rare in random
+//! worlds.
 
 use super::{Script, number};
 use crate::cluster::World;
@@ -11,17 +12,17 @@ use quorum_core::update::Watched;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-/// What a script remembers between its commands.
+/// The state that a script keeps between commands.
 #[derive(Default)]
 pub(super) struct Memory {
-    /// Requests that nobody has waited for.
+    /// The tickets of the requests that were sent without waiting.
     asked: Vec<u64>,
-    /// Where a watch goes on.
+    /// The position at which the watch resumes.
     watched: Position,
 }
 
 impl Script {
-    /// Carries out a command that aims at something; none when it is no such command.
+    /// Executes a targeted command. Returns `None` if `name` is not one.
     pub(super) fn aim(
         &mut self,
         name: &str,
@@ -168,7 +169,7 @@ impl Script {
     }
 }
 
-/// What those were told who did not wait for it.
+/// Formats the replies to the requests that were sent without waiting.
 fn heard(world: &World, asked: &[u64]) -> String {
     let mut text = String::new();
     for ticket in asked {

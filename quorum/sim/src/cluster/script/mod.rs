@@ -1,56 +1,90 @@
-//! A whole cluster, as a script tells it. The scripts of the planner can be told to one, too.
+//! Runs a whole cluster from a script. The planner's scripts work here too.
+//!
+//! Setup, requests and time:
 //!
 //! ```text
-//! cluster a b c [out=N] [profile=P]     nodes, of which the first owns the disk; N machines that belong to no cluster yet
-//!     [clocks=fast/slow/right]          and how their clocks run
-//!     [log=large+fragile]               a log for the largest database; one of which any writes may be lost
-//!     [level=N]                         its protocol level, if not the newest
-//! group G [SETTING=V]…   qctl NOUN VERB …     somebody asks on the first node that is up, and waits for the answer
-//! invite           the first machine outside becomes a node
-//! run [D]          so long, or until nothing has happened for some time: what the cluster has written by itself
-//! wait D           the same silently; of more than ten minutes the rest passes on the clocks on the walls alone
-//! fails N…         these hosts lose their power, one after the other
-//! up N…            such a host starts again; what was cut is mended
-//! crash N   start N [older|empty]       its service is gone, and starts again from its file, from an older one, or from none
-//! cut N…           nobody reaches these, and they do not reach the disk;   apart N M   one-way N M   the links alone
-//! out N…   in N…   no network leads to these, and their kernels say so; the disks answer them. All their links are there again
-//! alone N          somebody says that N is to start without a network
-//! recover N DISK   no service runs: the cluster begins anew with the copy of N, on another disk
-//! keep-disk   put-back   somebody copies the quorum disk, and puts that copy in its place
-//! from-disk N      somebody says on N that what the quorum disk has counts
-//! mend             every link works;   stall N D   the service of N stands still
-//! silent [N…] [at=DISK]   no disk, or not that one, answers these, or anybody;   answers   all do again
-//! set DISK… [spare=DISK]…   somebody wants these quorum disks;   wipe DISK   it loses its reservations, and has an empty log
-//! gathers N        waits until N has the disks, and has not begun its epoch
-//! parks N          waits until the owner N has given the disk away
-//! abstains N [M]   N gives its disks up, for a recovery that M or N itself asks for
-//! reset   power-loss   lose K           what becomes of the disk; it loses the last K writes, and its owner dies
-//! breaks G N WHY   hangs G N   mends G N      G fails there; leaves something behind when it stops there; does neither any more
-//! unable G N WHY   able G N      N lacks something that G needs, or does so no more
-//! unplug N NET WHY nobody reaches N in this network
-//! show             where every group is, as people are told;   avoided   the nodes that get a group only when no other can
-//! who              what every node is, and what runs there;   disks   the quorum disk, and which one each node takes for it
-//! told             what has happened since, for who writes a script
-//!
-//! ask NOUN VERB …  somebody asks, and does not wait;   again [--first] [NOUN VERB …]   the same request id once more
-//! fill N BYTES [KEYS [FOLDER]]   so many questions at once, about so many keys;   heard   what those were told who did not wait
-//! busy D EVERY     for so long somebody writes a value so often
-//! slow N M D       what N sends to M takes so much longer;   writes D   so does each write of the log
-//! reads D          a new holder needs so much longer to read a log
-//! drops N M        no heartbeat of N reaches M, but connections work
-//! blocks N         the connections of N deliver nothing, but heartbeats pass
-//! loss N           so many packets in a thousand are lost
-//! promises-alone N M    of what N sends to M only promises arrive, and what goes over the connection
-//! terms N COUNT    so many times the service of N ends and starts again, and takes the disk that it knows, without a network
-//! monitors N D     the monitors of N take so long for each order
-//! rots N KEY [--noticed]    the memory of N goes wrong at this key, and its own sum tells so or not
-//! watch N [KEY]    a watch begins there; or what it is shown at N
-//! wants   copies   count WHAT…   who contends for the disk; where every copy is; how often something has happened
+//! cluster a b c [out=N] [profile=P]   nodes, with a as owner, and N machines yet to join
+//!     [clocks=fast/slow/right]        the drift of each clock
+//!     [log=large+fragile]             a log for the largest database; one that may lose any write
+//!     [level=N]                       the protocol level, if not the newest
+//! group G [SETTING=V]…   qctl NOUN VERB …
+//!                      sends a request on the first running node, and waits for the reply
+//! invite               admits the first machine outside the cluster
+//! run [D]              runs for D, or until idle; prints the cluster's automatic changes
+//! wait D               runs silently; beyond ten minutes, only the wall clocks advance
 //! ```
 //!
-//! `N: ask …` and `N: qctl …` ask on the node N.
+//! Hosts and network:
 //!
-//! Every checker runs after every step; a violation ends the script.
+//! * `fails N…`: the hosts lose power, one after the other.
+//! * `up N…`: the hosts start again, and their cuts are repaired.
+//! * `crash N`: N's service exits.
+//! * `start N [older|empty]`: N's service starts from its file, an older one, or none.
+//! * `stall N D`: N's service stalls for D.
+//! * `cut N…`: cuts the hosts off from their peers and the disk.
+//! * `apart N M`, `one-way N M`: cuts only one link, in both directions or one.
+//! * `out N…`, `in N…`: unplugs or reconnects all network links. The kernel reports the change, and
+//!   the disks stay reachable.
+//! * `alone N`: an operator lets N start without a network.
+//! * `mend`: repairs every link.
+//! * `unplug N NET WHY`: N becomes unreachable on NET.
+//!
+//! Disks:
+//!
+//! ```text
+//! recover N DISK       with no service running, recovers from N's replica onto another disk
+//! keep-disk   put-back saves an image of the quorum disk; restores it
+//! from-disk N          an operator on N declares the quorum disk authoritative
+//! silent [N…] [at=DISK]   all disks, or DISK, stop responding to these hosts (default: all)
+//! answers              all disks respond again
+//! set DISK… [spare=DISK]…   requests these quorum disks
+//! wipe DISK            erases the disk's reservations and log
+//! gathers N            waits until N holds the disks but has not started its epoch
+//! parks N              waits until the owner N has handed the disk over
+//! abstains N [M]       N gives up its disks for a recovery requested by M (default: N)
+//! reset   power-loss   resets or power-cycles the disk
+//! lose K               the disk loses its last K writes, and its owner dies
+//! ```
+//!
+//! Groups and output:
+//!
+//! * `breaks G N WHY`: G fails on N.
+//! * `hangs G N`: G leaves a hung process when it stops on N.
+//! * `mends G N`: clears both faults.
+//! * `unable G N WHY`, `able G N`: N lacks something that G needs, or has it again.
+//! * `show`: prints the placement of the groups, as operators see it.
+//! * `avoided`: prints the nodes that get a group only as a last resort.
+//! * `who`: prints each node's role and groups.
+//! * `disks`: prints the quorum disk, and the disk that each node uses.
+//! * For debugging a script, the last command in `Script::command` prints the recent timeline.
+//!
+//! Targeted commands:
+//!
+//! ```text
+//! ask NOUN VERB …      sends a request without waiting
+//! again [--first] [NOUN VERB …]   sends the same request ID again
+//! fill N BYTES [KEYS [PREFIX]]    sends N requests at once, spread over KEYS keys
+//! heard                prints the replies to requests that were sent without waiting
+//! busy D EVERY         writes a value at the interval EVERY, for D
+//! slow N M D           delays traffic from N to M by D
+//! writes D             each log write takes D
+//! reads D              a new holder takes D longer to read a log
+//! drops N M            drops heartbeats from N to M, but connections work
+//! blocks N             N's connections deliver nothing, but heartbeats pass
+//! loss N               loses N packets per thousand
+//! promises-alone N M   from N to M, only promises and connection traffic arrive
+//! terms N COUNT        restarts N's service COUNT times; it takes its disk without a network
+//! monitors N D         N's monitors take D for each order
+//! rots N KEY [--noticed]   corrupts KEY in N's memory; with --noticed, N's digest shows it
+//! watch N [KEY]        starts a watch on N, or with KEY, polls the watch on N
+//! wants                prints the nodes that contend for the disk
+//! copies               prints each replica's position
+//! count WHAT…          prints event counters
+//! ```
+//!
+//! `N: ask …` and `N: qctl …` send the request on node N.
+//!
+//! Every checker runs after every step, and a violation ends the script.
 
 mod aim;
 
@@ -72,28 +106,28 @@ use quorum_core::update::Copy;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A cluster, as a script tells it.
+/// A cluster driven by a script.
 pub struct Script {
     guards: Guards,
     world: Option<World>,
-    /// What the cluster has written, and nobody has been shown.
+    /// The cluster's automatic changes that have not been printed yet.
     orders: Vec<String>,
     memory: aim::Memory,
     /// The groups that each node cannot run, with the reason.
     lacks: BTreeMap<u8, BTreeMap<String, String>>,
 }
 
-/// Whoever waits for an answer, or for an owner, gives up after this.
+/// Timeout when waiting for a reply or an owner.
 const PATIENCE: Duration = Duration::from_mins(2);
-/// Clocks that are wrong are so by this much.
+/// The drift of a `fast` or `slow` clock.
 const DRIFT_PPM: i32 = 10_000;
-/// Whatever gives more orders than this while nobody asks for anything never ends.
+/// Number of automatic changes above which the cluster is assumed to be looping.
 const ORDERS_MAX: usize = 100;
-/// A script waits so long at most; the rest passes on the clocks on the walls.
+/// Longest wait that is fully simulated. Any remainder advances only the wall clocks.
 const WAITS: Duration = Duration::from_mins(10);
 
 impl Script {
-    /// A script for nodes with these guards.
+    /// Creates a runner whose nodes use `guards`.
     #[must_use]
     pub fn with(guards: Guards) -> Self {
         Self {
@@ -105,10 +139,10 @@ impl Script {
         }
     }
 
-    /// What comes of a command.
+    /// Executes a command and returns its output.
     ///
     /// # Errors
-    /// When it cannot be understood, or a checker objects.
+    /// Fails if the command is invalid or a checker finds a violation.
     pub fn run(&mut self, command: &Command, context: &Context) -> Result<String, String> {
         let words = Words::of(command);
         if command.name == "cluster" {
@@ -293,7 +327,8 @@ impl Script {
         Ok(String::new())
     }
 
-    /// Until nothing has been written for longer than a lost lease takes; or for so long.
+    /// Runs for `span`, or if it is `None`, until the log has been idle for longer than a lost
+    /// lease takes to expire.
     fn settle(&mut self, span: Option<Duration>) {
         let Some(world) = &mut self.world else { return };
         let quiet = world.times.lease * 2 + world.times.discovery + Duration::from_secs(2);
@@ -323,7 +358,7 @@ impl Script {
         }
     }
 
-    /// Somebody asks, and waits for the answer: what it has changed.
+    /// Sends a request, waits for the reply, and describes its effects.
     fn ask(&mut self, on: Option<u8>, verb: Verb) -> Result<String, String> {
         let world = self.world()?;
         let on = on.map_or_else(|| asks_on(world), Ok)?;
@@ -435,7 +470,7 @@ fn until(world: &mut World, is_so: impl Fn(&World) -> bool) -> Result<(), String
     Ok(())
 }
 
-/// The first node that has an owner to ask, or else the first that is up.
+/// Returns the first node that knows an owner, or else the first running node.
 fn asks_on(world: &World) -> Result<u8, String> {
     let up = world.hosts.iter().filter(|(_, host)| host.is_awake());
     let up = up.filter(|(number, _)| world.belongs(**number));
@@ -475,7 +510,7 @@ fn start(world: &mut World, node: u8, how: Option<&str>) -> Result<(), String> {
     Ok(())
 }
 
-/// What the owner's planner goes by.
+/// Returns the inputs of the owner's planner.
 fn planned_by(world: &World) -> Result<(&Database, Seen), String> {
     let owner = world.owner().ok_or("there is no owner")?;
     let node = world.hosts[&owner].node.as_ref();
@@ -527,7 +562,7 @@ fn who(world: &World) -> String {
 }
 
 impl World {
-    /// What runs of this group there fails now.
+    /// Fails `group` on a host, if it is running there.
     fn fail_group(&mut self, number: u8, group: &str) {
         let running = self.hosts[&number].monitors.running();
         let which = running.into_iter().position(|name| name == group);

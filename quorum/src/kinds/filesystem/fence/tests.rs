@@ -1,13 +1,13 @@
-//! The scripts under `testscripts/fence`: nodes have an emulated disk in turn, each by a nexus of its own.
+//! Runs the scripts in `testscripts/fence`, in which nodes take an emulated disk in turn, each
+//! through its own nexus.
 //!
-//! | command | |
-//! |---|---|
-//! | `a: take 7`, `keep 7`, `look 7`, `give-back 7` | what the node does for assignment 7 of the group `web` |
-//! | `a: take 7 group=db` | the same for another group |
-//! | `a: register 0xb2`, `reserve 0xb2`, `clear 0xb2` | what an operator does there |
-//! | `power-cycle` | the disk loses power |
+//! * `a: take 7`, `keep 7`, `look 7`, `give-back 7`: the node acts for assignment 7 of the group
+//!   `web`
+//! * `a: take 7 group=db`: the same for another group
+//! * `a: register 0xb2`, `reserve 0xb2`, `clear 0xb2`: an operator acts on that node
+//! * `power-cycle`: the disk loses power
 //!
-//! Each prints what it is told, and what is on the disk then.
+//! Each command prints its messages and the resulting state of the disk.
 
 use super::super::key::Assignment;
 use super::Fence;

@@ -12,7 +12,7 @@ impl Folder {
         Self(folder)
     }
 
-    /// Writes a qcow2 header, as if at this second.
+    /// Writes a qcow2 header, with `second` as its modification time.
     fn image(&self, name: &str, backing: &str, second: u64) {
         let offset: u64 = if backing.is_empty() { 0 } else { 20 };
         let length = u32::try_from(backing.len()).unwrap().to_be_bytes();
@@ -31,7 +31,7 @@ impl Folder {
             .unwrap();
     }
 
-    /// The image from which a guest boots, or the refusal. `@` stands for the folder.
+    /// Returns the image from which a guest boots, or the refusal. `@` stands for the directory.
     fn boots(&self, disk: &str, chosen: &[&str]) -> String {
         let folder = format!("{}/", self.0.display());
         let xml = format!(

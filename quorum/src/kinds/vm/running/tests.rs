@@ -29,7 +29,7 @@ impl Guest {
         )
     }
 
-    /// libvirt records these devices. Returns the files of the definition, and the refusals.
+    /// Simulates libvirt reporting these devices. Returns the definition's files and the refusals.
     fn has(&mut self, devices: &str) -> (Vec<String>, Vec<String>) {
         let live = Element::parse(&domain(4096, devices)).unwrap();
         let mut admit = |disk: &Element| match disk.get_at("source", "file") {

@@ -1,7 +1,8 @@
-//! The certificate that a node shows: the administrator's, or one of its own.
+//! The node's HTTPS certificate: the administrator's, or a self-signed one.
 //!
-//! Its own has another key than the one by which the nodes know each other, and is kept, so that a browser's exception
-//! and a script's copy stay valid. It is issued again only when it lacks a name.
+//! The self-signed certificate does not use the key that identifies the node to its peers. It is
+//! stored, so that a browser's exception and a script's copy stay valid, and is reissued only when
+//! it lacks a name.
 
 use super::Listen;
 use crate::service::{comms, files, random};
@@ -15,7 +16,7 @@ use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
 
-/// The files of the node's own certificate, in its folder.
+/// The files of the self-signed certificate, in the node's directory.
 const OWN_CERTIFICATE: &str = "https.crt";
 const OWN_KEY: &str = "https.key";
 
@@ -31,7 +32,7 @@ pub(super) struct Certificate {
 }
 
 impl Certificate {
-    /// Reads the files, which may block. The error is a sentence for people.
+    /// Loads the certificate, which may block. The error is a message for the operator.
     pub(super) fn load(folder: &Path, listen: &Listen) -> Result<Self, String> {
         let loaded = match &listen.files {
             Some((certificate, key)) => Self::read(certificate, key),
@@ -40,7 +41,7 @@ impl Certificate {
         loaded.map_err(|why| format!("the certificate cannot be used: {why}"))
     }
 
-    /// Is it issued for this host name or address?
+    /// Returns whether the certificate is valid for this host name or address.
     pub(super) fn is_for(&self, host: &str) -> bool {
         match (
             ParsedCertificate::try_from(&self.leaf),
@@ -51,7 +52,7 @@ impl Certificate {
         }
     }
 
-    /// Its SHA-256, as browsers show it.
+    /// Returns the SHA-256 fingerprint, formatted as in browsers.
     pub(super) fn fingerprint(&self) -> String {
         let bytes = random::sha256(&self.leaf).map(|byte| HEXUPPER.encode(&[byte]));
         bytes.join(":")

@@ -1,4 +1,4 @@
-//! One connection from the network: whether there is room for it, and how long it may stay.
+//! Serves one HTTPS connection, and limits the number and lifetime of connections.
 
 use super::certificate::Certificate;
 use super::delays::origin_of;
@@ -16,34 +16,35 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-/// Connections beyond these are closed at once, which leaves the service enough file descriptors for its own work.
+/// Maximum number of connections. Further ones are closed at once, so that the service keeps enough
+/// file descriptors for its own work.
 const CONNECTIONS_MAX: usize = 256;
 
-/// A browser opens six, and several people may share one address.
+/// Maximum connections per address. A browser opens six, and several users may share an address.
 const CONNECTIONS_OF_ADDRESS_MAX: usize = 48;
 
 const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 
-/// The head of the next request arrives within this time, or the connection is closed.
+/// Timeout for the headers of the next request, after which the connection is closed.
 const IDLE_MAX: Duration = Duration::from_secs(20);
 
-/// The head of a request is at most this long.
+/// Maximum size of a request's headers, in bytes.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
 
 /// A connection that has shown no valid token is closed after this time.
 const ANONYMOUS_MAX: Duration = Duration::from_secs(60);
 
-/// A stream ends within this time after its token has.
+/// Interval at which a connection's token is rechecked, so that streams end with their token.
 const TOKEN_CHECK: Duration = Duration::from_secs(1);
 
-/// A peer that has vanished, or does not read, is given up after about this time.
+/// Approximate time after which a peer that has vanished or does not read is disconnected.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// The number of connections from each address.
 #[derive(Default)]
 pub(super) struct Room(Mutex<BTreeMap<IpAddr, usize>>);
 
-/// The place of one connection, until it is dropped.
+/// Counts as one connection until dropped.
 pub(super) struct Place {
     room: Arc<Room>,
     from: IpAddr,
@@ -76,7 +77,7 @@ impl Drop for Place {
     }
 }
 
-/// Serves one connection until it ends, or may not stay.
+/// Serves a connection until it closes or is no longer authorized.
 pub(super) async fn attend(
     stream: TcpStream,
     place: Place,

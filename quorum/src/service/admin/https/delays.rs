@@ -1,4 +1,4 @@
-//! How long the refusal of a wrong token waits: twice as long for each further one from the same address.
+//! Delays the rejection of a wrong token, twice as long for each further one from the same address.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -19,7 +19,7 @@ const ADDRESSES_MAX: usize = 4096;
 pub(super) struct Delays(BTreeMap<IpAddr, (u32, Instant)>);
 
 impl Delays {
-    /// Counts a wrong token, and returns how long its refusal waits.
+    /// Counts a wrong token, and returns how long to delay its rejection.
     pub(super) fn count(&mut self, now: Instant, from: IpAddr) -> Duration {
         self.0
             .retain(|_, (_, last)| now.duration_since(*last) < MEMORY);
@@ -35,7 +35,8 @@ impl Delays {
     }
 }
 
-/// What counts as one address. An IPv6 machine usually has a whole /64 to choose from.
+/// Maps an address to the key under which it is counted. An IPv6 machine usually has a whole /64 to
+/// choose from.
 pub(super) fn origin_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),

@@ -1,4 +1,4 @@
-//! Decides about each request from the network: who sends it, and whether that caller may.
+//! Authenticates and authorizes each request from the network.
 
 use super::certificate::Certificate;
 use super::delays::Delays;
@@ -20,16 +20,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use tokio::sync::watch;
 
-/// The body of a login, which anybody can send.
+/// Maximum body size of a login, which needs no authentication.
 const LOGIN_BYTES_MAX: usize = 1024;
 
-/// The body of a request of a caller that may not administer.
+/// Maximum body size for a caller that may not administer.
 const SHORT_BYTES_MAX: usize = 64 * 1024;
 
-/// The number of no user: it sees no secrets.
+/// A user ID that belongs to no user, and therefore sees no secrets.
 const NO_USER: u32 = u32::MAX;
 
-/// What all connections share.
+/// The state that all connections share.
 pub(super) struct Gate {
     policy: watch::Receiver<Arc<Policy>>,
     intake: Arc<Intake>,
@@ -40,10 +40,10 @@ pub(super) struct Gate {
 /// The other end of one connection.
 pub(super) struct Peer {
     from: IpAddr,
-    /// The address of this node that it has connected to.
+    /// The local address to which the peer connected.
     local: IpAddr,
     certificate: Arc<Certificate>,
-    /// What its last request was admitted with.
+    /// The credential with which the last request was admitted.
     admitted: Mutex<Option<Credential>>,
     clock: Clock,
 }
@@ -64,7 +64,7 @@ impl Peer {
     }
 }
 
-/// What a request shows, as a hash.
+/// The hash of the credential that a request presents.
 #[derive(Clone)]
 enum Credential {
     Token(String),
@@ -95,7 +95,8 @@ impl Gate {
         response
     }
 
-    /// Is what admitted the last request still valid? None if it was not admitted.
+    /// Returns whether the last request's credential is still valid, or `None` if it was not
+    /// admitted.
     pub(super) fn is_still_valid(&self, peer: &Peer) -> Option<bool> {
         let credential = locked(&peer.admitted).clone()?;
         Some(self.caller(&credential).is_some())
@@ -169,7 +170,7 @@ impl Gate {
     }
 
     async fn log_in(&self, peer: &Peer, body: &[u8]) -> Result<Response<Sent>, Refusal> {
-        // The error of the parser may quote the token.
+        // Discard the parser's error, which may quote the token.
         let LogIn { token } = serde_json::from_slice(body).map_err(|_quotes| {
             Problem::new(
                 code::USAGE,
@@ -183,7 +184,8 @@ impl Gate {
         Ok(with_cookie(&caller, &cookie))
     }
 
-    /// The hash and the caller of a valid token. Any other text is refused after the delay of its address.
+    /// Returns the hash and caller of a valid token. An invalid one is rejected after the delay for
+    /// the peer's address.
     async fn check_token(&self, peer: &Peer, token: &str) -> Result<(String, Caller), Refusal> {
         if let Some(hash) = hash_of_well_formed(token.trim())
             && let Some(caller) = self.caller_of_token(&hash)
@@ -217,7 +219,8 @@ impl Gate {
     }
 }
 
-/// The caller needs the right of every request that the path could be. A path that is none is refused.
+/// Checks that the caller has the rights for every route that matches the path. Rejects a path that
+/// matches none.
 fn check_rights(caller: &Caller, target: &Target) -> Result<(), Refusal> {
     let mut routes = target.routes().peekable();
     routes.peek().ok_or_else(Target::not_found)?;
@@ -232,7 +235,7 @@ fn check_rights(caller: &Caller, target: &Target) -> Result<(), Refusal> {
 
 fn with_cookie(caller: &Caller, cookie: &str) -> Response<Sent> {
     let mut response = document(caller);
-    // It consists of letters, digits and punctuation.
+    // Cannot fail: the cookie has only letters, digits and punctuation.
     if let Ok(cookie) = HeaderValue::from_str(cookie) {
         response.headers_mut().insert(SET_COOKIE, cookie);
     }

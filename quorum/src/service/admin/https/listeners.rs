@@ -1,4 +1,4 @@
-//! Keeps the listening sockets and the certificate as the policy says.
+//! Keeps the listening sockets and the certificate in line with the policy.
 
 use super::certificate::Certificate;
 use super::connection::{Room, attend};
@@ -15,13 +15,14 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-/// While access is open, the certificate's files are read and a failed address is tried at this interval.
+/// While access is open, the certificate's files are read and a failed address is tried at this
+/// interval.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The files may be on a file system that hangs.
+/// Timeout for loading the certificate, whose file system may hang.
 const LOAD_MAX: Duration = Duration::from_secs(2);
 
-/// A connection that could not be accepted is tried again after this time.
+/// Delay before retrying a failed `accept`.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 
 type Shown = Option<Arc<Certificate>>;
@@ -32,9 +33,9 @@ pub(super) struct Listeners {
     room: Arc<Room>,
     /// The last certificate that could be used.
     certificate: watch::Sender<Shown>,
-    /// At most one thread reads the files, however long that takes.
+    /// The load in progress. At most one thread reads the files, however long that takes.
     loading: Option<JoinHandle<Result<Certificate, String>>>,
-    /// Each task owns its connections, which end with it.
+    /// The accept task of each address. Each owns its connections, which close with it.
     accepting: BTreeMap<SocketAddr, JoinHandle<()>>,
 }
 
@@ -90,7 +91,7 @@ impl Listeners {
             .extract_if(.., |address, _| !wanted.contains(address));
         for (_, task) in unwanted.collect::<Vec<_>>() {
             task.abort();
-            // Its port is free afterwards.
+            // Wait for the task, so that its port is free.
             let _cancelled = task.await;
         }
     }
@@ -128,7 +129,7 @@ impl Listeners {
     async fn load(&mut self, listen: &Listen) -> Result<Certificate, String> {
         let (folder, listen) = (self.folder.clone(), listen.clone());
         let load = || tokio::task::spawn_blocking(move || Certificate::load(&folder, &listen));
-        // A result that has come late may be for other settings.
+        // Discard a late result, which may be for other settings.
         let pending = self.loading.take().filter(|task| !task.is_finished());
         if pending.is_some() {
             self.loading = pending;

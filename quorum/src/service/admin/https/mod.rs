@@ -1,16 +1,17 @@
-//! The same interface over the network: HTTPS, for callers with a token.
+//! The administration interface over HTTPS, for callers with a token.
 //!
 //! ```text
-//!   listener ──► TLS 1.3 ──► site: host, origin ──► gate: token or session ──► rights ──► body ──► the node
-//!                                                     ▲
-//!   database ──► the node's thread ──► Policy ────────┘
+//!   listener ─► TLS 1.3 ─► site: host, origin ─► gate: token, session ─► rights ─► body ─► node
+//!                                                 ▲
+//!   database ─► the node's thread ─► Policy ──────┘
 //! ```
 //!
-//! It has a thread and limits of its own, so that nothing from the network delays the Unix socket.
+//! The server has its own thread and limits, so that network traffic cannot delay the Unix socket.
 //!
 //! Invariants:
 //! * nothing listens unless the policy says so;
-//! * a request reaches the node only with a token that covers it, and a long body is read only after that check;
+//! * a request reaches the node only with a token that covers it, and a long body is read only
+//!   after that check;
 //! * a token is never stored or logged; sessions are in memory, and end with their token;
 //! * connections, sessions and remembered addresses are bounded.
 
@@ -38,7 +39,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use tokio::sync::watch;
 
-/// What the listeners have made of these settings.
+/// The settings that the listeners last applied, and the result.
 type State = Option<(Listen, Listening)>;
 
 /// Serves HTTPS as its policy says, until it is dropped.
@@ -50,8 +51,9 @@ pub(in crate::service) struct HttpsServer {
 }
 
 impl HttpsServer {
-    /// Starts closed. The node's own certificate is kept in `folder`; `report` gets a line for the journal whenever the
-    /// addresses, the certificate or a trouble change.
+    /// Starts the server without any listener. The self-signed certificate is kept in `directory`.
+    /// `report` is called for the journal whenever the addresses, the certificate or an error
+    /// change.
     pub(in crate::service) fn start(
         folder: PathBuf,
         on_ask: impl Fn(Ask) + Send + Sync + 'static,
@@ -72,7 +74,7 @@ impl HttpsServer {
         })
     }
 
-    /// Every request from now on is judged by this policy.
+    /// Applies `policy` to all later requests.
     pub(in crate::service) fn apply(&self, policy: Policy) {
         if let Some(present) = &self.policy
             && **present.borrow() != policy
@@ -81,7 +83,8 @@ impl HttpsServer {
         }
     }
 
-    /// Where it listens; none while it is closed, or has yet to act on the policy.
+    /// Returns where the server listens, or `None` while it is closed or has not applied the policy
+    /// yet.
     pub(in crate::service) fn listening(&self) -> Option<Listening> {
         let policy = self.policy.as_ref()?.borrow().clone();
         let (listen, listening) = self.state.borrow().clone()?;
@@ -93,7 +96,7 @@ impl Drop for HttpsServer {
     fn drop(&mut self) {
         self.policy = None;
         if let Some(thread) = self.thread.take() {
-            // Its panic was printed already.
+            // Any panic of the thread has already been printed.
             drop(thread.join());
         }
     }

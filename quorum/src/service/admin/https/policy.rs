@@ -8,59 +8,59 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// Lets people and scanners for leaked secrets recognise a token.
+/// A prefix by which users and secret scanners can recognise a token.
 const TOKEN_PREFIX: &str = "qctl_";
 
 /// The length of 256 bits in base 64. Nothing shorter is accepted, whatever hash the database has.
 const SECRET_LETTERS_MIN: usize = 43;
 
-/// A new token: 256 random bits, so a plain hash is enough to protect it.
+/// Generates a token of 256 random bits, so a plain hash is enough to protect it.
 ///
 /// # Errors
-/// When the OS has no random numbers.
+/// Fails if the OS provides no random numbers.
 pub fn new_token() -> io::Result<String> {
     let secret = BASE64URL_NOPAD.encode(&random::bytes::<32>()?);
     Ok(format!("{TOKEN_PREFIX}{secret}"))
 }
 
-/// What the database keeps of a token: its SHA-256, in hexadecimal digits.
+/// Returns the token's SHA-256 in hexadecimal, which is all that the database stores.
 #[must_use]
 pub fn token_hash(token: &str) -> String {
     HEXLOWER.encode(&random::sha256(token.as_bytes()))
 }
 
-/// The hash of a text that has the form of a token.
+/// Returns the hash of `token`, or `None` if it is malformed.
 pub(super) fn hash_of_well_formed(token: &str) -> Option<String> {
     let secret = token.strip_prefix(TOKEN_PREFIX)?;
     (secret.len() >= SECRET_LETTERS_MIN).then(|| token_hash(token))
 }
 
-/// All that the server needs to know of the database.
+/// The part of the database that the server needs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(in crate::service) struct Policy {
     /// The name of this node.
     pub(in crate::service) node: String,
-    /// None: closed.
+    /// The listener settings, or `None` if access is closed.
     pub(in crate::service) listen: Option<Listen>,
-    /// By their hashes.
+    /// The tokens, keyed by hash.
     pub(in crate::service) tokens: BTreeMap<String, Token>,
 }
 
-/// Where and as whom it listens.
+/// The addresses to listen on, and the server's identity.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::service) struct Listen {
     pub(in crate::service) addresses: Vec<SocketAddr>,
-    /// The names in the node's own certificate, as well as the addresses.
+    /// The host names for the self-signed certificate, in addition to the addresses.
     pub(in crate::service) hosts: Vec<String>,
     /// The certificate and the key that the administrator has named.
     pub(in crate::service) files: Option<(PathBuf, PathBuf)>,
 }
 
-/// What a token stands for.
+/// A token's identity, rights and expiry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::service) struct Token {
     pub(in crate::service) caller: Caller,
-    /// When it expires, in milliseconds since 1970.
+    /// When the token expires, in milliseconds since 1970.
     pub(in crate::service) until_ms: Option<u64>,
 }
 
@@ -70,7 +70,7 @@ impl Token {
     }
 }
 
-/// May this caller send the request of this route, with this path? If not, what it lacks.
+/// Checks that the caller may use this route with this path. The error names the missing right.
 pub(super) fn check_right(caller: &Caller, route: &Route, path: &str) -> Result<(), String> {
     let Caller { name, may, groups } = caller;
     let need = route.need();

@@ -7,17 +7,17 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::{Duration, Instant};
 
-/// The prefix makes a browser accept the cookie only over HTTPS and only for this very host.
+/// The prefix makes a browser accept the cookie only over HTTPS and only for this exact host.
 const COOKIE_NAME: &str = "__Host-qctl";
 const COOKIE_ATTRIBUTES: &str = "Path=/; Secure; HttpOnly; SameSite=Strict";
 
 /// A session ends after this time without a request. An open page keeps its session.
 const IDLE_MAX: Duration = Duration::from_hours(12);
 
-/// A further login with one token ends the session of that token that was idle longest.
+/// Maximum sessions per token. A further login evicts the token's least recently used session.
 const SESSIONS_OF_TOKEN_MAX: usize = 64;
 
-/// By the hashes of their cookies, so that the time of a lookup reveals nothing.
+/// The sessions, keyed by the hash of their cookie so that lookup timing reveals nothing.
 #[derive(Debug, Default)]
 pub(super) struct Sessions(BTreeMap<String, Session>);
 
@@ -50,7 +50,7 @@ impl Sessions {
         Ok(format!("{COOKIE_NAME}={secret}; {COOKIE_ATTRIBUTES}"))
     }
 
-    /// The hash of the token that this session stands for.
+    /// Marks the session as used, and returns the hash of its token.
     pub(super) fn resume(&mut self, now: Instant, id: &str) -> Option<String> {
         let session = self.0.get_mut(id);
         let session = session.filter(|session| now.duration_since(session.used) < IDLE_MAX)?;
@@ -65,7 +65,7 @@ impl Sessions {
     }
 }
 
-/// The session that a request names.
+/// Returns the session ID for a request's cookie.
 pub(super) fn id_in(headers: &HeaderMap) -> Option<String> {
     let lines = headers
         .get_all(COOKIE)

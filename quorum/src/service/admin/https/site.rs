@@ -1,4 +1,4 @@
-//! Refuses what another web site makes a browser send: by its own origin, or by a name that it has pointed at this node.
+//! Rejects cross-site requests and DNS rebinding.
 
 use crate::service::admin::Problem;
 use crate::service::admin::response::Refusal;
@@ -7,7 +7,8 @@ use hyper::http::uri::Authority;
 use hyper::{HeaderMap, StatusCode};
 use quorum_core::change::code;
 
-/// The request names this node, and no other origin. `is_ours` judges a host name or an address.
+/// Checks that `Host` names this node, and that any `Origin` matches it. `is_ours` validates a host
+/// name or address.
 pub(super) fn check(headers: &HeaderMap, is_ours: impl Fn(&str) -> bool) -> Result<(), Refusal> {
     let host = headers.get(HOST).and_then(|host| host.to_str().ok());
     let host = host.unwrap_or_default();
@@ -29,8 +30,9 @@ pub(super) fn check(headers: &HeaderMap, is_ours: impl Fn(&str) -> bool) -> Resu
     Err(from_another_site())
 }
 
-/// A browser adds the cookie by itself, also for a page on another port of this host. So a request that relies on the
-/// cookie must not be marked as foreign, and a change must name its origin, which [`check`] has compared.
+/// Checks a request that relies on the cookie, which a browser sends automatically, even for a page
+/// on another port of this host. The request must not be marked as cross-origin, and a change must
+/// carry an `Origin`, which [`check`] has validated.
 pub(super) fn check_session(headers: &HeaderMap, is_change: bool) -> Result<(), Refusal> {
     let site = headers.get("sec-fetch-site");
     let is_foreign = site.is_some_and(|site| site != "same-origin" && site != "none");

@@ -15,7 +15,7 @@ fn pairs(name: &str, value: &str) -> BTreeMap<String, String> {
     BTreeMap::from([(name.to_owned(), value.to_owned())])
 }
 
-/// Programs of the first release send and read these very bodies.
+/// Programs of the first release send and read exactly these bodies.
 #[test]
 fn bodies_are_as_they_were_released() {
     let is = |parts: Parts, path: &str, body: Value| {

@@ -1,7 +1,8 @@
-//! One way to another node: the connections over one network, and whether anything comes back.
+//! A link to another node: the connections over one network, and their liveness.
 //!
-//! A connection that was cut finds out slowly. So a silent one is still used while new ones are dialled, and whichever
-//! is heard first carries on. The losers end by themselves, when nothing has been said on them for the idle time.
+//! A broken connection is slow to notice its failure. An unresponsive connection therefore stays in
+//! use while new ones are dialled, and the first to receive traffic takes over. The others close at
+//! their idle timeout.
 
 use super::session::{Session, Way};
 use std::collections::VecDeque;
@@ -9,35 +10,38 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::AbortHandle;
 
-/// The most connections of one link; the least recently heard one makes room.
+/// Maximum connections per link. The one that has been quiet longest is evicted.
 const LINES_MAX: usize = 4;
 
-/// The most dials at once: a handshake may take four times the interval between two.
+/// Maximum concurrent dials, so a handshake may take four dial intervals.
 const DIALS_MAX: usize = 4;
 
-/// A silent link is dialled anew so often.
+/// Interval at which an unresponsive link is redialled.
 pub(super) const DIAL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// One that has been silent for [`LONG`] leads to a machine that is off, and is dialled so often.
+/// The dial interval after [`SLOW_DIAL_AFTER`] without a response, when the machine is probably
+/// off.
 const SELDOM: Duration = Duration::from_secs(1);
 
 const LONG: Duration = Duration::from_secs(10);
 
-/// A connection whose datagrams go beside it is used at least so often: it ends when it is idle for 30 s.
+/// Keep-alive interval for a connection whose datagrams bypass QUIC. It would close after 30 s of
+/// idleness.
 const USED_EVERY: Duration = Duration::from_secs(10);
 
 /// One connection.
 pub(super) struct Line {
     pub(super) connection: quinn::Connection,
-    /// Its sealed datagrams; none with a node of an earlier version.
+    /// The session for sealed datagrams, or `None` with a node of an earlier version.
     session: Option<Arc<Session>>,
     used: Instant,
     packets_heard: u64,
-    /// When something came for the last time, or the connection was made.
+    /// When a packet last arrived, or the connection was established.
     heard: Instant,
-    /// Something came back since the handshake: the other end has accepted this node.
+    /// Whether a packet has arrived since the handshake, which shows that the peer accepted this
+    /// node.
     proved: bool,
-    /// Since when something was sent over QUIC, and nothing came back.
+    /// When the oldest unanswered QUIC datagram was sent.
     unanswered_since: Option<Instant>,
 }
 
@@ -47,18 +51,18 @@ pub(super) struct Link {
     lines: Vec<Line>,
     dials: VecDeque<AbortHandle>,
     next_dial: Option<Instant>,
-    /// Since when nobody answers the dials.
+    /// When the current series of unanswered dials began.
     dialled_since: Option<Instant>,
-    /// Is the address one that the list names? Others have called from theirs.
+    /// Whether the roster lists this address. Other links come from incoming connections.
     pub(super) is_dialled: bool,
-    /// What was last told about it.
+    /// The last reported state of the link.
     pub(super) works: bool,
-    /// Those who send were told to seal what goes there. Everything else is left to the station.
+    /// Whether senders seal this link's datagrams themselves. Otherwise the endpoint sends them.
     pub(super) is_sealed: bool,
 }
 
 impl Link {
-    /// Takes a connection, and gives back the one that makes room for it.
+    /// Adds a connection, and returns the one that it evicts, if any.
     pub(super) fn take(
         &mut self,
         connection: quinn::Connection,
@@ -91,25 +95,26 @@ impl Link {
         self.lines.retain(|line| line.connection.stable_id() != id);
     }
 
-    /// The connection to send on: the last one that was heard.
+    /// Returns the connection to send on: the one that last received a packet.
     pub(super) fn best(&mut self) -> Option<&mut Line> {
         self.lines.iter_mut().max_by_key(|line| line.heard)
     }
 
-    /// Does nobody answer on the connection that is in use? An idle one beside it says nothing.
+    /// Returns whether the connection in use is unresponsive. Idle connections are ignored.
     fn is_silent(&self, now: Instant, patience: Duration) -> bool {
         let used = self.lines.iter().max_by_key(|line| line.heard);
         used.is_none_or(|line| line.is_silent(now, patience))
     }
 
-    /// How datagrams go over that one. None without any.
+    /// Returns how datagrams travel on the best connection, or `None` if there is no connection.
     pub(super) fn way(&mut self) -> Option<Way> {
         let line = self.best()?;
         let session = line.sealed().cloned();
         Some(session.map_or(Way::Quic, Way::Sealed))
     }
 
-    /// Says what the other end has to hear although nobody sends anything to it. It may use another connection than this one.
+    /// Sends the keep-alives that the peer needs when there is no other traffic. The peer may be
+    /// using any of the connections.
     pub(super) fn keep(&mut self, now: Instant, silent_for: Duration) {
         for session in self.lines.iter().filter_map(|line| line.session.as_ref()) {
             session.keep(now, silent_for);
@@ -126,7 +131,7 @@ impl Link {
         self.lines.is_empty() && self.dials.is_empty()
     }
 
-    /// Looks at what has come in since the last time. Does the link work?
+    /// Accounts for the packets received since the last call, and returns whether the link works.
     pub(super) fn listen(&mut self, now: Instant, patience: Duration) -> bool {
         for line in &mut self.lines {
             let sealed = line.session.as_ref();
@@ -147,7 +152,7 @@ impl Link {
         works
     }
 
-    /// This node stood still: see [`Session::excuse`].
+    /// Handles a stall of this node: see [`Session::reset_after_stall`].
     pub(super) fn excuse(&mut self) {
         for line in &mut self.lines {
             line.unanswered_since = None;
@@ -157,7 +162,7 @@ impl Link {
         }
     }
 
-    /// Is it time to dial?
+    /// Returns whether it is time to dial.
     pub(super) fn wants_dial(&self, now: Instant, patience: Duration) -> bool {
         let due = self.next_dial.is_none_or(|next| next <= now);
         self.is_dialled && due && self.is_silent(now, patience)
@@ -175,12 +180,12 @@ impl Link {
         }
     }
 
-    /// Leaves the other node alone for some time.
+    /// Suspends dialling until `until`.
     pub(super) fn pause(&mut self, until: Instant) {
         self.next_dial = Some(until);
     }
 
-    /// Ends all of it.
+    /// Aborts all dials and closes all connections.
     pub(super) fn close(self, code: quinn::VarInt, why: &[u8]) {
         self.dials.iter().for_each(AbortHandle::abort);
         for line in self.lines {
@@ -190,14 +195,14 @@ impl Link {
 }
 
 impl Line {
-    /// Sends a datagram; what cannot be sent now is dropped, as on any network.
+    /// Sends a datagram, or drops it if it cannot be sent now, as any network may.
     pub(super) fn send(&mut self, bytes: &[u8], now: Instant) {
         if self.connection.send_datagram(bytes.to_vec().into()).is_ok() {
             self.unanswered_since.get_or_insert(now);
         }
     }
 
-    /// Its sealed datagrams, once it is known that they arrive.
+    /// Returns the session, once its sealed datagrams are known to arrive.
     fn sealed(&self) -> Option<&Arc<Session>> {
         self.session.as_ref().filter(|session| session.is_heard())
     }

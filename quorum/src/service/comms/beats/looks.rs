@@ -1,12 +1,14 @@
-//! When the links are looked at: with what is heard, as soon as it is time again, and otherwise with what is sent.
+//! Triggers link checks from traffic: on a received packet once a check is due, or else on a sent
+//! one.
 //!
-//! So nobody wakes to look alone. A timer that is put off all the time would do so, ten times a second.
+//! No task therefore wakes up only to check. A timer that is constantly postponed would still wake
+//! ten times a second.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
-/// See the module.
+/// Decides when traffic triggers the next link check.
 #[derive(Debug)]
 pub(super) struct Looks {
     next: Mutex<Next>,
@@ -15,9 +17,9 @@ pub(super) struct Looks {
 
 #[derive(Clone, Copy, Debug)]
 struct Next {
-    /// Whoever hears something asks for a look from then on.
+    /// From this time on, a received packet triggers a check.
     due: Instant,
-    /// Whoever sends something does so only from then on: an answer comes sooner.
+    /// From this time on, a sent packet does too. Normally a reply arrives sooner.
     late: Instant,
 }
 
@@ -37,21 +39,21 @@ impl Looks {
         self.next.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Something has come.
+    /// Called when a packet has arrived.
     pub(super) fn heard(&self) {
         if Instant::now() >= self.next().due {
             self.wanted.notify_one();
         }
     }
 
-    /// Something has been sent.
+    /// Called when a packet has been sent.
     pub(super) fn sent(&self) {
         if Instant::now() >= self.next().late {
             self.wanted.notify_one();
         }
     }
 
-    /// Somebody has looked, with heartbeats so far apart.
+    /// Records a check, and schedules the next one from the heartbeat interval.
     pub(super) fn looked(&self, now: Instant, heartbeat: Duration) {
         *self.next() = Next {
             due: now + heartbeat * 3 / 4,
@@ -59,7 +61,7 @@ impl Looks {
         };
     }
 
-    /// Waits until a look is asked for.
+    /// Waits until a check is triggered.
     pub(super) async fn wanted(&self) {
         self.wanted.notified().await;
     }

@@ -1,19 +1,22 @@
-//! Heartbeats and grants: datagrams to every other node, on an urgent thread of their own.
+//! Heartbeats and grants: datagrams to every other node, on a dedicated high-priority thread.
 //!
 //! ```text
-//!   send(to, bytes) ──► session a-b over lan, session a-b over hb: sealed, by the thread that sends
-//!              └─queue──► station ──► connection: while there is no session
+//!   send(to, bytes) ──► session a-b over lan, session a-b over hb: sealed by the calling thread
+//!              └─queue──► endpoint ──► QUIC connection: while there is no session
 //!   callback ◄──────────── each datagram, at once
 //! ```
 //!
-//! A connection of QUIC proves who is at the other end. Then the datagrams travel beside it: see `seal`.
+//! A QUIC connection authenticates the peer. The datagrams then bypass QUIC: see `seal`.
 //!
-//! Networks that all work carry the datagrams in turn. As soon as one has not answered for some heartbeats each datagram goes over
-//! all of them: a network that fails costs one or two, and no lease.
+//! While all networks work, they carry the datagrams in turn. Once one has not responded for a few
+//! heartbeats, each datagram is sent on all of them, so a network failure costs one or two
+//! datagrams but no lease.
 //!
 //! Invariants:
-//! * a datagram is sent at once or never: no window, no pacing, and no queue that grows while a link is cut;
-//! * a link that is silent for some heartbeats is dialled anew, four times a second at first, and the old connection is still used.
+//! * a datagram is sent at once or never: no window, no pacing, and no queue that grows while a
+//!   link is cut;
+//! * a link that is unresponsive for a few heartbeats is redialled, at first four times a second,
+//!   while the old connection stays in use.
 
 mod link;
 mod looks;
@@ -43,49 +46,49 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 use transport::transport;
 
-/// More datagrams than this wait for the thread only when it does not run at all.
+/// Capacity of the send queue, which fills only if the heartbeat thread does not run at all.
 const QUEUE_MAX: usize = 1024;
 
 /// A datagram from another node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Beat {
-    /// Who sent it.
+    /// The sender.
     pub from: NodeNumber,
-    /// Where it came from. Two machines under one key are told apart by this and by their lives.
+    /// The source address. Two machines with the same key differ in this and in their incarnations.
     pub address: SocketAddr,
-    /// What it says.
+    /// The payload.
     pub bytes: Vec<u8>,
 }
 
-/// What the thread of heartbeats tells.
+/// An event from the heartbeat thread.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum BeatEvent {
     /// A datagram has come in.
     Received(Beat),
-    /// A network to a node works, or has ceased to.
+    /// A network path to a node has come up or gone down.
     Network {
         /// The node.
         node: NodeNumber,
-        /// Its address there.
+        /// The node's address in that network.
         address: SocketAddr,
-        /// Does anything come back?
+        /// Whether the node responds at that address.
         works: bool,
     },
-    /// A node, or whoever has its address, refuses this one.
+    /// A node, or another machine at its address, has refused the connection.
     Refused {
         /// The node.
         node: NodeNumber,
-        /// Its address.
+        /// The node's address.
         address: SocketAddr,
-        /// Why, in the words of TLS.
+        /// The reason that TLS gave.
         why: String,
     },
-    /// The thread did not get the priority that it should have.
+    /// The heartbeat thread could not raise its priority.
     Unprivileged(String),
 }
 
-/// The endpoint of heartbeats. It ends when this is dropped.
+/// The heartbeat endpoint, which shuts down when dropped.
 #[derive(Debug)]
 pub struct Beats {
     queue: Option<mpsc::Sender<Vec<Outgoing>>>,
@@ -100,24 +103,25 @@ pub struct Beats {
 /// A datagram to another node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Outgoing {
-    /// For whom it is.
+    /// The recipient.
     pub to: NodeNumber,
-    /// What it says.
+    /// The payload.
     pub bytes: Vec<u8>,
-    /// Those with consecutive numbers go over one network after the other, while all work. Without a number it goes over every one.
+    /// A sequence number that rotates datagrams over the networks while all of them work. With
+    /// `None`, the datagram is sent on every network.
     pub turn: Option<u64>,
 }
 
-/// What can change while it runs.
+/// The settings that can change while the endpoint runs.
 #[derive(Clone, Debug)]
 struct Wishes {
     peers: Peers,
-    /// Networks in which no other node is heard or spoken to.
+    /// Networks that must not carry cluster traffic in either direction.
     avoided: Vec<Prefix>,
     heartbeat: Duration,
 }
 
-/// A datagram is longer than any network carries.
+/// A datagram exceeds the size limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a datagram has at most {max} bytes, not {0}", max = Beats::BYTES_MAX)]
 pub struct TooLong(pub usize);
@@ -126,8 +130,8 @@ impl Beats {
     /// The longest datagram: it fits into one packet on every network that carries QUIC.
     pub const BYTES_MAX: usize = 1100;
 
-    /// Listens on these addresses, one for each network. Events come on the thread of heartbeats: whoever takes them
-    /// hands them on and waits for nothing.
+    /// Listens on these addresses, one for each network. `on_event` runs on the heartbeat thread,
+    /// and must forward events without blocking.
     ///
     /// # Errors
     /// [`CommsError`].
@@ -185,7 +189,7 @@ impl Beats {
                 .into_iter()
                 .map(|socket| Socket::open(socket, server.clone(), outlook.sessions.clone()))
                 .collect();
-            // Sockets that are bound and non-blocking are refused by no runtime.
+            // Cannot fail: the sockets are bound and non-blocking.
             let Ok(ports) = ports else { return };
             let station = Station {
                 identity,
@@ -216,23 +220,23 @@ impl Beats {
         })
     }
 
-    /// Where it listens, with the ports that the OS chose.
+    /// Returns the local addresses, with the ports that the OS chose.
     #[must_use]
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
     }
 
-    /// Says who the other nodes are. Connections of those that are gone are closed.
+    /// Sets the list of peers, and closes the connections of removed nodes.
     ///
     /// # Errors
-    /// [`SameKey`]; the list before this one stays in force.
+    /// [`SameKey`], in which case the previous list stays in force.
     pub fn set_peers(&self, peers: Peers) -> Result<(), SameKey> {
         self.roster.set(&peers)?;
         self.wishes.send_modify(|wishes| wishes.peers = peers);
         Ok(())
     }
 
-    /// Says in which networks the nodes do not talk. Connections there are closed.
+    /// Sets the networks that the nodes must not use, and closes the connections there.
     pub fn avoid(&self, networks: Vec<Prefix>) {
         self.wishes.send_if_modified(|wishes| {
             let changes = wishes.avoided != networks;
@@ -241,13 +245,14 @@ impl Beats {
         });
     }
 
-    /// Says how often heartbeats are sent, after which silence is measured.
+    /// Sets the heartbeat interval, from which the link timeout is derived.
     pub fn set_heartbeat(&self, heartbeat: Duration) {
         self.wishes
             .send_modify(|wishes| wishes.heartbeat = heartbeat);
     }
 
-    /// Sends a datagram over every network to a node. It waits for nothing; what cannot be sent is dropped.
+    /// Sends a datagram to a node on every network. Never blocks; a datagram that cannot be sent is
+    /// dropped.
     ///
     /// # Errors
     /// [`TooLong`].
@@ -256,10 +261,11 @@ impl Beats {
         self.send_all(vec![Outgoing { to, bytes, turn }])
     }
 
-    /// Sends several datagrams, each in its turn: those to one node travel in one packet.
+    /// Sends several datagrams on the networks that their turns select. Datagrams to the same node
+    /// share a packet.
     ///
     /// # Errors
-    /// [`TooLong`]; then none is sent.
+    /// [`TooLong`], in which case none is sent.
     pub fn send_all(&self, mut datagrams: Vec<Outgoing>) -> Result<(), TooLong> {
         let lengths = datagrams.iter().map(|one| one.bytes.len());
         if let Some(length) = lengths.max().filter(|length| *length > Self::BYTES_MAX) {
@@ -268,7 +274,8 @@ impl Beats {
         datagrams.sort_by_key(|one| one.to);
         let datagrams = self.ways.send(datagrams);
         if let Some(queue) = self.queue.as_ref().filter(|_| !datagrams.is_empty()) {
-            // A full queue is a thread that does not run; its heartbeats are late already.
+            // A full queue means that the thread is stalled, so these heartbeats would be late
+            // anyway.
             drop(queue.try_send(datagrams));
         }
         self.sessions.looks.sent();
@@ -280,7 +287,7 @@ impl Drop for Beats {
     fn drop(&mut self) {
         self.queue = None;
         if let Some(thread) = self.thread.take() {
-            // Its panic was printed, and has nobody else to tell.
+            // Any panic of the thread has already been printed.
             drop(thread.join());
         }
     }

@@ -1,43 +1,47 @@
-//! Datagrams beside QUIC, sealed with keys that both ends of a connection draw from its handshake.
+//! Datagrams that bypass QUIC, sealed with keys that both ends export from the connection's
+//! handshake.
 //!
-//! QUIC acknowledges each datagram, 25 ms later at the latest, in a packet that wakes both nodes once more. Nobody needs that:
-//! a datagram is never sent again. So the datagrams of a connection that works travel in packets that nobody acknowledges:
+//! QUIC acknowledges each datagram within 25 ms, in a packet that wakes both nodes again. That is
+//! useless here, because a datagram is never retransmitted. A working connection's datagrams
+//! therefore travel in packets that get no separate acknowledgement:
 //!
 //! ```text
-//!   mark: 1 | session: 8 | number: 8 | sealed: heard: 8, ( length: 2 | datagram ) ... | tag: 16
+//!   mark: 1 | session: 8 | number: 8 | sealed: ack: 8, ( length: 2 | datagram ) ... | tag: 16
 //! ```
 //!
-//! `heard` is the highest number that has come from the other end. A network that works in one direction is known at both ends by it.
+//! `ack` is the highest packet number received from the peer. It lets both ends detect a network
+//! that works in only one direction.
 //!
 //! Invariants:
-//! * only the two ends of the handshake, which have shown each other their certificates, have the keys;
-//! * each direction has a key of its own, and no number is used twice under one key;
-//! * a packet is opened once.
+//! * only the two ends of the mutually authenticated handshake have the keys;
+//! * each direction has its own key, and no packet number is used twice under one key;
+//! * a packet is accepted at most once.
 
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// The first byte. In every packet of QUIC one of its two highest bits is set (RFC 9443).
+/// The first byte of a sealed packet. Every QUIC packet has one of the two highest bits set (RFC
+/// 9443).
 const MARK: u8 = 0x2f;
 
-/// What stands before the sealed part, and is protected with it.
+/// Size of the header, which is authenticated but not encrypted.
 const HEAD_BYTES: usize = 17;
 
 const KEY_BYTES: usize = 32;
 
-/// The session's number, and a key for each direction.
+/// Size of the exported keying material: the session ID and a key for each direction.
 const SECRET_BYTES: usize = 8 + 2 * KEY_BYTES;
 
-/// What these secrets of the handshake are for (RFC 5705).
+/// The exporter label (RFC 5705).
 const LABEL: &[u8] = b"EXPORTER-qctl-beats";
 
 /// One end of a session.
 #[derive(Debug)]
 pub(super) struct Seal {
-    /// The same at both ends.
+    /// The session ID, which is the same at both ends.
     pub(super) session: u64,
-    /// Of this cipher a key is good for more packets than are ever sent.
+    /// The sending key. It needs no rotation, because we never reach this cipher's packet limit.
     ours: LessSafeKey,
     theirs: LessSafeKey,
     last: AtomicU64,
@@ -45,7 +49,7 @@ pub(super) struct Seal {
 }
 
 impl Seal {
-    /// The end of this connection that is here. None while its handshake goes on.
+    /// Derives the local end of a connection's session. Returns `None` during the handshake.
     pub(super) fn of(connection: &quinn::Connection) -> Option<Self> {
         let mut secrets = [0; SECRET_BYTES];
         let drawn = connection.export_keying_material(&mut secrets, LABEL, &[]);
@@ -75,7 +79,8 @@ impl Seal {
         self.opened.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// One packet with all of these datagrams, and its number. None when one of them is longer than any packet.
+    /// Seals the datagrams into one packet, and returns its number and bytes. Returns `None` if a
+    /// datagram is too long.
     pub(super) fn seal<'a>(
         &self,
         datagrams: impl Iterator<Item = &'a [u8]>,
@@ -97,7 +102,7 @@ impl Seal {
         Some((number, packet))
     }
 
-    /// What a packet says. None when the other end has not sealed it, or it was opened before.
+    /// Decrypts a packet. Returns `None` if the peer did not seal it, or it is a replay.
     pub(super) fn open<'a>(&self, packet: &'a mut [u8]) -> Option<Said<'a>> {
         let (head, sealed) = packet.split_at_mut_checked(HEAD_BYTES)?;
         let number = u64::from_be_bytes(*head.last_chunk()?);
@@ -111,12 +116,12 @@ impl Seal {
     }
 }
 
-/// Is this no packet of QUIC?
+/// Returns whether this is a sealed packet rather than a QUIC packet.
 pub(super) fn is_sealed(packet: &[u8]) -> bool {
     packet.first() == Some(&MARK)
 }
 
-/// Which session a sealed packet says that it is of.
+/// Returns the session ID that a sealed packet claims.
 pub(super) fn session_of(packet: &[u8]) -> Option<u64> {
     let session = packet.get(1..)?.first_chunk()?;
     Some(u64::from_be_bytes(*session))
@@ -130,15 +135,15 @@ fn nonce(number: u64) -> Nonce {
     Nonce::assume_unique_for_key(nonce)
 }
 
-/// What an opened packet says.
+/// The contents of a decrypted packet.
 #[derive(Debug)]
 pub(super) struct Said<'a> {
-    /// The highest number that the other end has opened; 0 before the first.
+    /// The highest packet number that the peer has accepted, or 0 if none.
     pub(super) heard: u64,
     pub(super) datagrams: Datagrams<'a>,
 }
 
-/// The datagrams of a packet, one after the other.
+/// An iterator over a packet's datagrams.
 #[derive(Debug)]
 pub(super) struct Datagrams<'a>(&'a [u8]);
 
@@ -159,16 +164,16 @@ impl<'a> Iterator for Datagrams<'a> {
     }
 }
 
-/// The packets that were opened: the highest number, and which of those just below it.
+/// The anti-replay window: the highest accepted packet number and a bitmap of recent ones.
 #[derive(Debug, Default)]
 struct Opened {
     highest: u64,
-    /// The lowest bit is the highest number.
+    /// The bitmap, in which the lowest bit stands for `highest`.
     seen: u64,
 }
 
 impl Opened {
-    /// Notes this number. False when it was there before, or is so old that nobody knows.
+    /// Records a packet number. Returns `false` if it was seen before, or is older than the window.
     fn is_first(&mut self, number: u64) -> bool {
         self.seen = moved(self.seen, number.saturating_sub(self.highest));
         self.highest = self.highest.max(number);
@@ -179,7 +184,7 @@ impl Opened {
     }
 }
 
-/// These bits so many places higher; those that find no room are gone.
+/// Shifts left, discarding the bits that overflow.
 fn moved(bits: u64, places: u64) -> u64 {
     let places = u32::try_from(places).ok();
     places

@@ -1,4 +1,4 @@
-//! The sealed datagrams of one connection, which any thread sends by itself.
+//! The session for one connection's sealed datagrams, which any thread can send directly.
 
 use super::seal::{Said, Seal};
 use super::socket::Socket;
@@ -11,14 +11,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
-/// See the module.
+/// The keys, addresses and traffic state for one connection's sealed datagrams.
 #[derive(Debug)]
 pub(super) struct Session {
     pub(super) node: NodeNumber,
     pub(super) who: Fingerprint,
-    /// Where the node is, as others are told.
+    /// The peer's address, as reported in events.
     pub(super) address: SocketAddr,
-    /// The two ends, as the socket wants them.
+    /// The remote and local addresses, in the form that the socket needs.
     to: SocketAddr,
     from: Option<IpAddr>,
     seal: Seal,
@@ -28,18 +28,18 @@ pub(super) struct Session {
 
 #[derive(Debug, Default)]
 struct Traffic {
-    /// How many packets have come.
+    /// The number of packets received.
     heard: u64,
-    /// The other end has heard something.
+    /// Whether the peer has acknowledged any packet.
     is_heard: bool,
-    /// The first packet of which the other end has not said that it came, and when it was sent.
+    /// The number and send time of the first unacknowledged packet.
     unanswered: Option<(u64, Instant)>,
-    /// Since when something came, and nothing was sent.
+    /// Since when an acknowledgement has been due to the peer.
     owes_since: Option<Instant>,
 }
 
 impl Session {
-    /// None while the handshake goes on.
+    /// Creates the session. Returns `None` during the handshake.
     pub(super) fn new(
         (node, who): (NodeNumber, Fingerprint),
         address: SocketAddr,
@@ -58,7 +58,7 @@ impl Session {
         })
     }
 
-    /// Both ends know it by this.
+    /// Returns the session ID, which both ends share.
     pub(super) const fn number(&self) -> u64 {
         self.seal.session
     }
@@ -67,27 +67,28 @@ impl Session {
         self.traffic.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How many packets have come.
+    /// Returns the number of packets received.
     pub(super) fn heard(&self) -> u64 {
         self.traffic().heard
     }
 
-    /// Do sealed packets reach the other end? Some firewalls let nothing but QUIC pass.
+    /// Returns whether sealed packets reach the peer. Some firewalls pass only QUIC.
     pub(super) fn is_heard(&self) -> bool {
         self.traffic().is_heard
     }
 
-    /// Since when something was sent, and the other end has not said that it came.
+    /// Returns when the first unacknowledged packet was sent.
     pub(super) fn unanswered_since(&self) -> Option<Instant> {
         self.traffic().unanswered.map(|(_, since)| since)
     }
 
-    /// This node stood still. What it did not hear meanwhile says nothing of the other end.
+    /// Forgets unacknowledged packets after a stall of this node, which says nothing about the
+    /// peer.
     pub(super) fn excuse(&self) {
         self.traffic().unanswered = None;
     }
 
-    /// What a packet says that the other end has sealed.
+    /// Decrypts a packet from the peer, and updates the traffic state.
     pub(super) fn open<'a>(&self, packet: &'a mut [u8]) -> Option<Said<'a>> {
         let said = self.seal.open(packet)?;
         let mut traffic = self.traffic();
@@ -102,7 +103,7 @@ impl Session {
         Some(said)
     }
 
-    /// Sends these datagrams in as few packets as hold them.
+    /// Sends the datagrams in as few packets as possible.
     fn send_all(&self, mut datagrams: &[Outgoing]) {
         while !datagrams.is_empty() {
             let mut room = Beats::BYTES_MAX;
@@ -118,7 +119,7 @@ impl Session {
         }
     }
 
-    /// Sends one packet. What cannot be sent now is dropped, as on any network.
+    /// Sends one packet, or drops it if it cannot be sent now, as any network may.
     fn send(&self, datagrams: &[Outgoing]) {
         let bytes = datagrams.iter().map(|one| &*one.bytes);
         let Some((number, packet)) = self.seal.seal(bytes) else {
@@ -140,8 +141,8 @@ impl Session {
         });
     }
 
-    /// Says what the other end has to hear although there is nothing to tell: that sealed packets pass at all, and of whoever has only
-    /// listened for so long, that it does.
+    /// Sends an empty packet if the peer has not yet confirmed that sealed packets pass, or if an
+    /// acknowledgement has been due for `silent_for`.
     pub(super) fn keep(&self, now: Instant, silent_for: Duration) {
         let traffic = self.traffic();
         let owes = traffic
@@ -158,30 +159,31 @@ impl Session {
 /// How datagrams go to a node over one network.
 #[derive(Clone, Debug)]
 pub(super) enum Way {
-    /// Sealed, by whoever has them.
+    /// Sealed, and sent by the calling thread.
     Sealed(Arc<Session>),
-    /// Over QUIC, by the station.
+    /// Over QUIC, by the endpoint's thread.
     Quic,
 }
 
-/// All ways to one node.
+/// All routes to one node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct AllWays {
     ways: Vec<Way>,
-    /// One of its networks is silent, or has no way yet.
+    /// Whether any network is unresponsive or has no sealed session yet.
     one_fails: bool,
-    /// Whoever has not answered for so long costs no second datagram.
+    /// Time without an acknowledgement after which all networks are used, so that no second
+    /// datagram is lost.
     pub(super) late: Duration,
 }
 
 impl AllWays {
-    /// One more network.
+    /// Adds the route over one network.
     pub(super) fn add(&mut self, way: Option<Way>, works: bool) {
         self.one_fails |= !works || !matches!(way, Some(Way::Sealed(_)));
         self.ways.extend(way);
     }
 
-    /// The ways of the datagrams with this turn.
+    /// Returns the routes to use for the datagrams with this turn.
     fn of(&self, turn: Option<u64>) -> &[Way] {
         let is_late = |way: &Way| {
             let Way::Sealed(session) = way else {
@@ -199,10 +201,10 @@ impl AllWays {
     }
 }
 
-/// The ways to each node.
+/// The routes to each node.
 pub(super) type Table = BTreeMap<NodeNumber, AllWays>;
 
-/// The present ways, which the station tells to all who send.
+/// The current routing table, which the endpoint publishes to all senders.
 #[derive(Debug, Default)]
 pub(super) struct Ways(RwLock<Arc<Table>>);
 
@@ -211,16 +213,17 @@ impl Ways {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(table);
     }
 
-    /// Sends what goes sealed, and gives back what the station has to send. The datagrams to one node are next to each other.
+    /// Sends the sealed datagrams, and returns those that the endpoint must send. `datagrams` must
+    /// be grouped by recipient.
     pub(super) fn send(&self, mut datagrams: Vec<Outgoing>) -> Vec<Outgoing> {
-        // Nobody waits for this lock while a packet is sent.
+        // Clone the table, so that the lock is not held while sending.
         let table = Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner));
         let mut by_station = Vec::new();
         for to_one in datagrams.chunk_by(|one, other| one.to == other.to) {
             let Some(first) = to_one.first() else {
                 continue;
             };
-            // What goes over every network takes along what would have its turn.
+            // If one datagram needs every network, the others to the same node go with it.
             let turn = to_one.iter().map(|one| one.turn).min().flatten();
             let ways = table.get(&first.to).map(|ways| ways.of(turn));
             for way in ways.into_iter().flatten() {

@@ -1,4 +1,5 @@
-//! A socket of heartbeats. It hands QUIC to the library, and sealed datagrams to whoever hears heartbeats.
+//! The heartbeat socket, which passes QUIC packets to quinn and sealed datagrams to the event
+//! callback.
 //!
 //! ```text
 //!   packet ──► socket ──QUIC────► endpoint ──► connection ──► task
@@ -25,7 +26,7 @@ use std::task::{Context, Poll, ready};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// Room for what is sent and has not left yet, in bytes.
+/// Size of the send buffer, in bytes.
 const ROOM: usize = 8 << 20;
 
 /// The sessions of all connections that are open.
@@ -52,14 +53,14 @@ impl Sessions {
         }
     }
 
-    /// Listens to this session for as long as anybody has it.
+    /// Accepts packets for this session until its last reference is dropped.
     pub(super) fn add(&self, session: &Arc<Session>) {
         let mut open = self.open.write().unwrap_or_else(PoisonError::into_inner);
         open.retain(|_, session| session.strong_count() > 0);
         open.insert(session.number(), Arc::downgrade(session));
     }
 
-    /// Hands over what a sealed packet holds, if a member has sealed it.
+    /// Delivers the datagrams of a sealed packet, if a current member sealed it.
     fn take(&self, packet: &mut [u8]) {
         let open = self.open.read().unwrap_or_else(PoisonError::into_inner);
         let session = session_of(packet).and_then(|number| open.get(&number)?.upgrade());
@@ -83,10 +84,10 @@ impl Sessions {
     }
 }
 
-/// See the module.
+/// A UDP socket that is shared by QUIC and sealed datagrams.
 ///
-/// The thread of heartbeats waits for what comes in alone. If it waited for room as well, each packet that another thread sends would
-/// wake it when it has left.
+/// The heartbeat thread polls only for readability. If it also polled for writability, every packet
+/// that another thread sends would wake it.
 #[derive(Debug)]
 pub(super) struct Socket {
     io: AsyncFd<UdpSocket>,
@@ -94,18 +95,18 @@ pub(super) struct Socket {
     sessions: Arc<Sessions>,
 }
 
-/// An endpoint of QUIC, and the socket under it, on which others send as well.
+/// A QUIC endpoint and its socket, on which other threads send too.
 pub(super) type Port = (quinn::Endpoint, Arc<Socket>);
 
 impl Socket {
-    /// An endpoint on this socket; only within a runtime.
+    /// Creates an endpoint on this socket. Must be called within a runtime.
     pub(super) fn open(
         socket: UdpSocket,
         server: quinn::ServerConfig,
         sessions: Arc<Sessions>,
     ) -> io::Result<Port> {
-        // What is sent to machines that are off waits for seconds until nobody knows their address, and takes up room. Without the
-        // right to have so much, a socket has what the host allows.
+        // Packets to machines that are off occupy the buffer for seconds, until address resolution
+        // fails. Without the privilege to force the size, the host's limit applies.
         if setsockopt(&socket, SndBufForce, &ROOM).is_err() {
             setsockopt(&socket, SndBuf, &ROOM)?;
         }
@@ -121,7 +122,7 @@ impl Socket {
             sessions,
         });
         let mut config = quinn::EndpointConfig::default();
-        // Others would send us QUIC that looks like sealed datagrams.
+        // With greasing, peers could send QUIC packets that look like sealed ones.
         config.grease_quic_bit(false);
         let runtime = Arc::new(TokioRuntime);
         let under = Arc::clone(&socket);
@@ -130,13 +131,14 @@ impl Socket {
         Ok((endpoint, socket))
     }
 
-    /// Sends it now or never.
+    /// Sends a packet now or never.
     pub(super) fn send(&self, packet: &Transmit<'_>) {
-        // What finds no room is lost, as on any network.
+        // If the buffer is full, the packet is lost, as on any network.
         let _dropped = self.state.send(self.io.get_ref().into(), packet);
     }
 
-    /// Takes the sealed packets out of what has come, each so long but for the last one, and tells how many bytes are left.
+    /// Processes and removes the sealed packets in a batch, and returns the number of bytes left.
+    /// Each packet but the last has `stride` bytes.
     fn sort(&self, received: &mut [u8], each: usize) -> usize {
         let (mut at, mut kept) = (0, 0);
         while at < received.len() {
@@ -179,18 +181,20 @@ impl AsyncUdpSocket for Socket {
             };
             match ready.try_io(receive) {
                 Ok(Ok(count)) => {
-                    // Where fewer packets came than would have found room, there was no more. What comes now wakes the thread anew.
+                    // A partial batch means that the socket is drained. The next packet wakes the
+                    // thread again.
                     if count < most {
                         ready.clear_ready();
                     }
                     break count;
                 }
-                // The library would close the socket for good. But the error is that of one packet, or of a network that is down.
+                // quinn would close the socket permanently, but the error concerns only one packet
+                // or a network that is down.
                 Ok(Err(_)) => ready.clear_ready(),
                 Err(_there_was_none) => {}
             }
         };
-        // Anybody can send packets without end, and this thread is urgent.
+        // Any host can flood the socket, and this thread has a high priority.
         rest_if_long_at_work();
         for (buffer, about) in buffers.iter_mut().zip(about).take(count) {
             let received = buffer.get_mut(..about.len).unwrap_or_default();
@@ -216,7 +220,7 @@ impl AsyncUdpSocket for Socket {
     }
 }
 
-/// Nobody waits for room.
+/// A poller that never waits for buffer space.
 #[derive(Debug)]
 struct Room;
 

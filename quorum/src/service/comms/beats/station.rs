@@ -1,4 +1,4 @@
-//! All links of a node: who is dialled when, and what comes in.
+//! Manages all links of a node: dials peers and handles incoming connections.
 
 use super::link::{DIAL_INTERVAL, Link};
 use super::session::{Session, Table, Way, Ways};
@@ -16,25 +16,25 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{Semaphore, mpsc, watch};
 
-/// While all links work they are looked at so often although nobody asks for it.
+/// Interval of link checks while all links work and no traffic triggers one.
 const UNASKED: Duration = Duration::from_secs(1);
 
-/// What tasks tell the station.
+/// An event that a task sends to the endpoint.
 pub(super) enum News {
-    /// A connection with this node is open, and perhaps a session beside it.
+    /// A connection to this node has opened, possibly with a sealed session.
     Open(
         NodeNumber,
         SocketAddr,
         quinn::Connection,
         Option<Arc<Session>>,
     ),
-    /// It has ended.
+    /// A connection has closed.
     Ended(NodeNumber, SocketAddr, usize, quinn::ConnectionError),
-    /// It never began.
+    /// A dial has failed.
     Failed(NodeNumber, SocketAddr, quinn::ConnectionError),
 }
 
-/// What every task needs.
+/// The state that all tasks share.
 #[derive(Clone)]
 pub(super) struct Outlook {
     pub(super) news: mpsc::UnboundedSender<News>,
@@ -45,11 +45,11 @@ pub(super) struct Outlook {
 
 impl Outlook {
     fn tell(&self, news: News) {
-        // Without a station there is nothing left to do.
+        // If the endpoint is gone, the event no longer matters.
         drop(self.news.send(news));
     }
 
-    /// A connection with this node has come about on this socket.
+    /// Sets up the session of a new connection, and reports the connection to the endpoint.
     fn open(
         &self,
         node: NodeNumber,
@@ -67,31 +67,31 @@ impl Outlook {
         self.tell(News::Open(node, address, connection, session));
     }
 
-    /// Which node this connection is with, by the present list.
+    /// Returns the connection's peer according to the current roster.
     fn number_of(&self, connection: &quinn::Connection) -> Option<NodeNumber> {
         let (who, _) = tls::who(connection)?;
         self.roster.number(who)
     }
 }
 
-/// All links of this node. It lives on the thread of heartbeats.
+/// All links of this node, owned by the heartbeat thread.
 pub(super) struct Station {
     pub(super) identity: Arc<Identity>,
     pub(super) transport: Arc<quinn::TransportConfig>,
-    /// What this node speaks.
+    /// The ALPN protocols that this node supports.
     pub(super) protocols: &'static [&'static [u8]],
     pub(super) own: Vec<SocketAddr>,
     pub(super) ports: Vec<Port>,
-    /// How each node is called.
+    /// The fingerprint and client configuration for dialling each node.
     pub(super) callers: BTreeMap<NodeNumber, (Fingerprint, quinn::ClientConfig)>,
     pub(super) links: BTreeMap<(NodeNumber, SocketAddr), Link>,
     pub(super) avoided: Vec<Prefix>,
     pub(super) heartbeat: Duration,
-    /// The most networks that lead to one node.
+    /// The largest number of networks to any one peer.
     pub(super) networks: u32,
-    /// When it last looked at its links.
+    /// When the links were last checked.
     pub(super) looked: Instant,
-    /// For those who send without this thread.
+    /// The routing table for threads that send directly.
     pub(super) ways: Arc<Ways>,
     pub(super) outlook: Outlook,
 }
@@ -151,12 +151,13 @@ impl Station {
         host::close(&endpoints).await;
     }
 
-    /// Without an answer for so long a link is silent. Of two networks each has every second heartbeat, and one may be lost.
+    /// Returns the time without a reply after which a link is unresponsive. With two networks each
+    /// carries every second heartbeat, and one may be lost.
     fn patience(&self) -> Duration {
         self.heartbeat.saturating_mul(2 * self.networks + 1)
     }
 
-    /// Sends a datagram over those networks where it is not sealed.
+    /// Sends a datagram over QUIC on the links that have no sealed session.
     fn send(&mut self, to: NodeNumber, bytes: &[u8]) {
         let now = Instant::now();
         for ((node, _), link) in &mut self.links {
@@ -169,14 +170,15 @@ impl Station {
         }
     }
 
-    /// Lets those who send know where they need this thread.
+    /// Publishes the routing table, which shows senders where they need this thread.
     fn tell_ways(&mut self) {
         let late = self.patience() / 2;
         let mut table = Table::new();
         for ((node, _), link) in &mut self.links {
             let way = link.way();
             link.is_sealed = matches!(way, Some(Way::Sealed(_)));
-            // Who calls from elsewhere may be a copy of the node, and takes no turn away from it.
+            // A connection from an unlisted address may be a clone of the node, and must not take
+            // turns away from it.
             let works = link.works && link.is_dialled;
             let ways = table.entry(*node).or_default();
             ways.late = late;
@@ -185,7 +187,7 @@ impl Station {
         self.ways.set(table);
     }
 
-    /// Takes another list of peers.
+    /// Applies a new list of peers.
     fn know(&mut self, peers: &Peers) {
         let own = self.identity.fingerprint();
         let others = peers.iter().filter(|(_, peer)| peer.fingerprint != own);
@@ -213,7 +215,7 @@ impl Station {
             link.close(Ending::Replaced.code(), b"not in this network");
         }
         for (number, peer) in &peers {
-            // The same key has served TLS at the start.
+            // Cannot fail: TLS accepted the same key at startup.
             if !self.callers.contains_key(number)
                 && let Ok(crypto) = tls::client(&self.identity, self.protocols, peer.fingerprint)
             {
@@ -237,12 +239,12 @@ impl Station {
         let now = Instant::now();
         match news {
             News::Open(node, address, connection, session) => {
-                // The list may have changed since the handshake.
+                // The roster may have changed since the handshake.
                 if self.outlook.number_of(&connection) != Some(node) {
                     connection.close(Ending::Stranger.code(), b"not a member");
                     return;
                 }
-                // A node that has yet to hear that it is not to call here.
+                // The peer may not know yet that this network is excluded.
                 if self.avoided.iter().any(|one| one.has(address.ip())) {
                     connection.close(Ending::Replaced.code(), b"not in this network");
                     return;
@@ -264,7 +266,7 @@ impl Station {
         }
     }
 
-    /// Leaves who refuses this node alone for a while.
+    /// If the peer refused the connection, reports that and pauses dialling.
     fn refused(
         &mut self,
         node: NodeNumber,
@@ -281,14 +283,14 @@ impl Station {
         }
     }
 
-    /// Tells which networks work, and dials those that do not. Do all?
+    /// Reports changed links and redials unresponsive ones. Returns whether all links work.
     fn look(&mut self) -> bool {
         let (now, patience) = (Instant::now(), self.patience());
         if now.saturating_duration_since(self.looked) > patience * 2 {
             self.links.values_mut().for_each(Link::excuse);
         }
         self.looked = now;
-        // A link that nobody dials lives as long as its connections.
+        // A link that this node does not dial lives only as long as its connections.
         self.links
             .retain(|_, link| link.is_dialled || link.works || !link.is_empty());
         for ((node, address), link) in &mut self.links {
@@ -329,7 +331,7 @@ async fn call(
     }
 }
 
-/// Takes calls, as many at once as there are permits.
+/// Accepts connections, with at most one concurrent handshake per permit.
 async fn answer((endpoint, socket): Port, handshakes: Arc<Semaphore>, outlook: Outlook) {
     while let Some(incoming) = endpoint.accept().await {
         let Ok(permit) = handshakes.clone().try_acquire_owned() else {
@@ -353,7 +355,7 @@ async fn answer((endpoint, socket): Port, handshakes: Arc<Semaphore>, outlook: O
     }
 }
 
-/// Hands over what comes in by QUIC on one connection, for as long as its node is a member.
+/// Delivers a connection's QUIC datagrams while its node is a member.
 async fn listen(
     node: NodeNumber,
     address: SocketAddr,
@@ -363,7 +365,7 @@ async fn listen(
     let who = tls::who(&connection).map(|(who, _)| who);
     let why = loop {
         let bytes = match connection.read_datagram().await {
-            // The connection is kept, and no more.
+            // An empty datagram is only a keep-alive.
             Ok(bytes) if bytes.is_empty() => continue,
             Ok(bytes) => bytes.to_vec(),
             Err(why) => break why,
@@ -380,7 +382,7 @@ async fn listen(
     outlook.tell(News::Ended(node, address, connection.stable_id(), why));
 }
 
-/// An address of IPv4 as such, also on a socket for both families.
+/// Converts an IPv4-mapped address from a dual-stack socket to plain IPv4.
 fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }

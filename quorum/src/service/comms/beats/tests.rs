@@ -1,4 +1,4 @@
-//! A node of an earlier version beside one of this version.
+//! Tests heartbeats between nodes of an earlier version and this one.
 
 use super::{BeatEvent, Beats, tls};
 use crate::service::comms::{Peer, Peers};
@@ -58,7 +58,7 @@ fn nodes_of_either_version_hear_each_other_for_as_long_as_they_talk() {
         a.knows(&b);
         b.knows(&a);
         let until = Instant::now() + Duration::from_secs(30);
-        // By then both have gone over to the best that they have in common.
+        // After 20 datagrams, both nodes have switched to their best common protocol.
         let (mut to_a, mut to_b) = (0, 0);
         while to_a < 20 || to_b < 20 {
             assert!(Instant::now() < until, "{to_a} and {to_b} were heard");

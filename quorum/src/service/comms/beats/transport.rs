@@ -1,15 +1,16 @@
-//! How datagrams travel: without a window and without pacing.
+//! The QUIC transport settings for datagrams: no congestion window and no pacing.
 
 use quinn::congestion::{Controller, ControllerFactory};
 use std::any::Any;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Datagrams are sent at once, whatever was lost before: the window never closes, and it is too large for pacing.
+/// A congestion controller that sends at once despite losses: its window never closes, and is too
+/// large for pacing.
 #[derive(Clone, Debug)]
 struct OpenWindow;
 
-/// Above `u32::MAX` the library does not pace.
+/// quinn does not pace with a window above `u32::MAX`.
 const WINDOW: u64 = 1 << 33;
 
 impl Controller for OpenWindow {
@@ -35,19 +36,19 @@ impl ControllerFactory for OpenWindow {
     }
 }
 
-/// The longest that the library allows on a network that is faster.
+/// The longest acknowledgement delay that quinn allows when the round trip is shorter.
 const ACK_DELAY: Duration = Duration::from_millis(25);
 
 pub(super) fn transport() -> quinn::TransportConfig {
-    // Nothing is sent again, so an acknowledgement can wait for a datagram that goes there anyway. A packet of its own would
-    // wake two threads.
+    // Nothing is retransmitted, so an acknowledgement can wait for the next datagram. A separate
+    // packet would wake two threads.
     let mut acks = quinn::AckFrequencyConfig::default();
     acks.ack_eliciting_threshold(quinn::VarInt::from_u32(100))
         .max_ack_delay(Some(ACK_DELAY));
     let mut transport = quinn::TransportConfig::default();
     transport
         .congestion_controller_factory(Arc::new(OpenWindow))
-        // Each unanswered datagram is remembered until then.
+        // quinn remembers each unacknowledged datagram until this timeout.
         .max_idle_timeout(Some(quinn::VarInt::from_u32(30_000).into()))
         .initial_rtt(Duration::from_millis(10))
         .datagram_send_buffer_size(4096)

@@ -1,4 +1,4 @@
-//! What travels to one node, and how it is dialled.
+//! Dials one node and sends its outgoing messages.
 
 use super::{Fill, HELLO, MESSAGE_COST, OUTBOX_BYTES_MAX, Outlook, RecordEvent};
 use crate::service::comms::host::{self, Ending};
@@ -11,10 +11,10 @@ use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 
-/// A node that does not answer is dialled anew so often; heartbeats that return are a better reason.
+/// Interval at which an unresponsive node is redialled. Returning heartbeats trigger a dial sooner.
 const DIAL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A dial that takes longer has failed.
+/// Timeout of a dial.
 pub(super) const DIAL_TIME: Duration = Duration::from_secs(3);
 
 /// How one node is reached.
@@ -32,16 +32,16 @@ struct Line {
     stream: quinn::SendStream,
 }
 
-/// Why there is no line.
+/// Why a dial failed.
 enum NoLine {
-    /// Nobody answers, or in words that this node does not know.
+    /// No response, or one in an unknown protocol.
     Silence,
-    /// Somebody does, and wants nothing from this node.
+    /// The peer responded, and refused this node.
     Refusal(String),
 }
 
 impl Route {
-    /// Dials, carries messages, and dials again, for as long as the node is a member.
+    /// Dials, sends messages and redials, for as long as the node is a member.
     pub(super) async fn serve(self) {
         loop {
             let mut line = self.first_line().await;
@@ -59,14 +59,16 @@ impl Route {
                     None => break,
                 }
             }
-            // Two machines under one key replace each other's lines: not in a busy loop.
+            // Two machines with the same key keep replacing each other's connections; avoid a busy
+            // loop.
             self.pause(DIAL_INTERVAL / 4).await;
         }
     }
 
     async fn first_line(&self) -> Line {
         loop {
-            // Whose heartbeats come in by now did not listen when this call began, and the next attempt of an old one may be far.
+            // Restart the dial when the peer's heartbeats return: it was not listening when this
+            // dial began, and the next retransmission may be far off.
             let dialled = tokio::select! {
                 dialled = self.dial() => dialled,
                 () = self.nudge.notified() => continue,
@@ -83,25 +85,25 @@ impl Route {
         }
     }
 
-    /// A line in place of one that may be stuck. The request comes only once, so it is dialled until
-    /// it answers.
+    /// Waits for a request to replace a possibly stuck connection, and returns the new one. The
+    /// request comes only once, so this dials until the peer responds.
     async fn better_line(&self) -> Line {
         self.nudge.notified().await;
         self.first_line().await
     }
 
-    /// A line that has just been opened is as good as the one that somebody asked for meanwhile.
+    /// Discards a pending redial request, which a fresh connection already satisfies.
     fn forget_nudge(&self) {
         let nudged = std::pin::pin!(self.nudge.notified());
         let _was_nudged: bool = nudged.enable();
     }
 
     async fn pause(&self, time: Duration) {
-        // Whichever comes first ends the pause.
+        // A redial request ends the pause early.
         drop(tokio::time::timeout(time, self.nudge.notified()).await);
     }
 
-    /// Calls every address; the first that answers is greeted.
+    /// Dials every address, and sends the hello on the first connection that succeeds.
     async fn dial(&self) -> Result<Line, NoLine> {
         let greeted = tokio::time::timeout(DIAL_TIME, async {
             let connection = self.call().await?;
@@ -135,7 +137,7 @@ impl Route {
         Err(why)
     }
 
-    /// Writes what is in the outbox until the connection ends; tells why it did.
+    /// Writes the outbox to the connection until it closes, and returns the reason.
     async fn carry(
         &self,
         line: &mut Line,
@@ -167,7 +169,7 @@ fn judged(why: &quinn::ConnectionError) -> NoLine {
     }
 }
 
-/// Says hello; only the answer means that the other end has accepted this node.
+/// Exchanges the hello. Only the reply proves that the peer has accepted this node.
 async fn greet(connection: &quinn::Connection) -> Option<quinn::SendStream> {
     let (mut stream, mut answers) = connection.open_bi().await.ok()?;
     stream.write_all(&HELLO).await.ok()?;
@@ -176,7 +178,7 @@ async fn greet(connection: &quinn::Connection) -> Option<quinn::SendStream> {
     (hello == HELLO).then_some(stream)
 }
 
-/// One message: its length in four bytes, then itself.
+/// Writes one message with a four-byte length prefix.
 async fn write(stream: &mut quinn::SendStream, bytes: Vec<u8>) -> Result<(), quinn::WriteError> {
     #[expect(
         clippy::cast_possible_truncation,

@@ -1,16 +1,18 @@
-//! Messages between nodes: whole, in order, and bounded, or the link is told to be down.
+//! Bounded messages between nodes. They arrive complete and in order, or the link is reported as
+//! down.
 //!
 //! ```text
-//!   send(to, bytes) ──outbox──► courier ──► connection that this node has dialled     one for each other node
-//!   callback ◄───────────────── reader  ◄── connection that the other has dialled
+//!   send(to, bytes) ──outbox──► sender ──► connection that this node dialled (one per peer)
+//!   callback ◄───────────────── reader ◄── connection that the peer dialled
 //! ```
 //!
-//! Each direction has a connection of its own, so that whoever sends decides alone when to dial anew.
+//! Each direction has its own connection, so that the sender alone decides when to redial.
 //!
 //! Invariants:
-//! * what was sent between `Up` and `Down` arrives in order and without a gap, up to some message;
-//! * what was not delivered at `Down` is forgotten: whoever sends knows what the other has, and begins there;
-//! * an outbox has a bound, and `Room` tells when a full one takes messages again.
+//! * a prefix of the messages sent between `Up` and `Down` arrives, in order and without gaps;
+//! * undelivered messages are dropped at `Down`: the caller knows what the peer has, and resumes
+//!   from there;
+//! * an outbox is bounded, and `Room` reports when a full one accepts messages again.
 
 mod courier;
 mod office;
@@ -35,73 +37,74 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
-/// What one outbox holds: a snapshot, and records for as long as it takes.
+/// Capacity of an outbox in bytes: a snapshot, plus the records that accumulate while it is sent.
 const OUTBOX_BYTES_MAX: usize = 2 * Records::BYTES_MAX;
 
-/// What a message costs in an outbox beside its bytes.
+/// The overhead in bytes that each message counts for in an outbox.
 const MESSAGE_COST: usize = 64;
 
-/// What both ends say first.
+/// The greeting that both ends send first.
 const HELLO: [u8; 1] = [1];
 
-/// What the thread of records tells.
+/// An event from the records thread.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum RecordEvent {
-    /// A message has come in. Whoever is slow to take it holds back all that send.
+    /// A message has arrived. A slow handler delays all senders.
     Received {
-        /// Who sent it.
+        /// The sender.
         from: NodeNumber,
-        /// What it says.
+        /// The payload.
         bytes: Vec<u8>,
     },
-    /// Messages to this node travel from now on.
+    /// The link to this node is up.
     Up {
         /// The node.
         to: NodeNumber,
     },
-    /// They do not; the last ones may be lost.
+    /// The link to this node is down, and the last messages may be lost.
     Down {
         /// The node.
         to: NodeNumber,
-        /// Why.
+        /// The reason.
         why: String,
     },
-    /// The outbox to this node was full, and takes messages again.
+    /// The full outbox for this node accepts messages again.
     Room {
         /// The node.
         to: NodeNumber,
     },
-    /// A node refuses this one, or somebody else has its address.
+    /// A node has refused the connection, or another machine has its address.
     Refused {
         /// The node.
         node: NodeNumber,
-        /// Why.
+        /// The reason.
         why: String,
     },
-    /// A new node has shown a good invitation.
+    /// A joining node has presented a valid invitation.
     Guest(Guest),
 }
 
-/// Why a message was not taken.
+/// Why a message was not accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotSent {
-    /// No node takes it.
+    /// The message exceeds the size limit.
     #[error("a message has at most {max} bytes, not {0}", max = Records::BYTES_MAX)]
     TooLong(usize),
-    /// There is no link to that node; [`RecordEvent::Up`] tells when there is one.
+    /// There is no link to the node. [`RecordEvent::Up`] reports when there is one.
     #[error("there is no link to that node")]
     Down,
-    /// The node is slower than this one; [`RecordEvent::Room`] tells when to go on.
+    /// The node's outbox is full. [`RecordEvent::Room`] reports when to continue.
     #[error("too much waits for that node already")]
     Full,
 }
 
-/// Room for a request for each of 16 networks of each node, since a lost one is not repeated.
+/// Capacity of the redial queue: one request for each of 16 networks of each node, since a dropped
+/// request is not repeated.
 const REDIALS_MAX: usize = 4096;
 
-/// The endpoint of records. It ends when this is dropped.
+/// The records endpoint, which shuts down when dropped.
 #[derive(Debug)]
 pub struct Records {
     redials: Option<mpsc::Sender<NodeNumber>>,
@@ -112,10 +115,11 @@ pub struct Records {
 }
 
 impl Records {
-    /// The longest message: the longest snapshot of a database, and what is said about it.
+    /// Maximum size of a message: the largest database snapshot with its metadata.
     pub const BYTES_MAX: usize = Database::SNAPSHOT_BYTES_MAX + 64 * 1024;
 
-    /// Listens on these addresses, one for each network; new nodes get in by these invitations.
+    /// Listens on these addresses, one for each network. Joining nodes must present one of
+    /// `invitations`.
     ///
     /// # Errors
     /// [`CommsError`].
@@ -151,7 +155,7 @@ impl Records {
                 .into_iter()
                 .map(|socket| host::endpoint(socket, server.clone()))
                 .collect();
-            // Sockets that are bound and non-blocking are refused by no runtime.
+            // Cannot fail: the sockets are bound and non-blocking.
             let Ok(endpoints) = endpoints else { return };
             let office = Office {
                 identity,
@@ -173,31 +177,32 @@ impl Records {
         })
     }
 
-    /// Where it listens, with the ports that the OS chose.
+    /// Returns the local addresses, with the ports that the OS chose.
     #[must_use]
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
     }
 
-    /// Says who the other nodes are ([`super::records_of`]). Connections of those that are gone are closed.
+    /// Sets the list of peers ([`super::records_of`]), and closes the connections of removed nodes.
     ///
     /// # Errors
-    /// [`SameKey`]; the list before this one stays in force.
+    /// [`SameKey`], in which case the previous list stays in force.
     pub fn set_peers(&self, peers: Peers) -> Result<(), SameKey> {
         self.outlook.roster.set(&peers)?;
         self.peers.send_replace(peers);
         Ok(())
     }
 
-    /// Dials a node now: its heartbeats have returned, and the old connection would find out much later.
+    /// Redials a node whose heartbeats have returned, because the old connection would take much
+    /// longer to recover.
     pub fn redial(&self, node: NodeNumber) {
         if let Some(redials) = &self.redials {
-            // The queue is full only if the thread of records stands still.
+            // The queue is full only if the records thread is stalled.
             let _best_effort = redials.try_send(node);
         }
     }
 
-    /// Hands a message over for a node. It waits for nothing.
+    /// Queues a message for a node. Never blocks.
     ///
     /// # Errors
     /// [`NotSent`].
@@ -215,7 +220,7 @@ impl Drop for Records {
     fn drop(&mut self) {
         self.redials = None;
         if let Some(thread) = self.thread.take() {
-            // Its panic was printed, and has nobody else to tell.
+            // Any panic of the thread has already been printed.
             drop(thread.join());
         }
     }
@@ -223,14 +228,15 @@ impl Drop for Records {
 
 fn transport() -> quinn::TransportConfig {
     let mut acks = quinn::AckFrequencyConfig::default();
-    // Each takes a packet, and wakes two threads. A lost message is sent again a little later.
+    // Each acknowledgement costs a packet and wakes two threads. Delaying it only postpones
+    // retransmissions slightly.
     acks.ack_eliciting_threshold(quinn::VarInt::from_u32(16))
         .max_ack_delay(Some(Duration::from_millis(5)));
     let mut transport = quinn::TransportConfig::default();
     transport
         .initial_rtt(Duration::from_millis(10))
         .ack_frequency_config(Some(acks))
-        // A cluster in which nothing changes keeps its links.
+        // Keep the links of an idle cluster open.
         .keep_alive_interval(Some(Duration::from_secs(5)))
         .max_idle_timeout(Some(quinn::VarInt::from_u32(20_000).into()))
         .datagram_receive_buffer_size(None)
@@ -239,9 +245,9 @@ fn transport() -> quinn::TransportConfig {
     transport
 }
 
-/// A member's connection ends after a short silence, and is then dialled on every network. A port
-/// can be blocked while heartbeats still pass, so nothing else would notice. QUIC uses the shorter
-/// idle time of the two ends, so a joining machine keeps the longer one.
+/// Returns settings with a short idle timeout, after which a member is redialled on every network.
+/// This port can be blocked while heartbeats still pass, so nothing else would notice. QUIC uses
+/// the shorter timeout of the two ends, so a joiner keeps the longer one.
 fn transport_between_members() -> quinn::TransportConfig {
     let mut transport = transport();
     transport
@@ -250,7 +256,7 @@ fn transport_between_members() -> quinn::TransportConfig {
     transport
 }
 
-/// What waits for one node.
+/// The messages queued for one node.
 #[derive(Debug)]
 struct Outbox {
     messages: mpsc::UnboundedSender<Vec<u8>>,
@@ -277,7 +283,7 @@ impl Outbox {
     }
 }
 
-/// The callback, which has nothing to show.
+/// Wraps the event callback to implement `Debug`.
 #[derive(Clone)]
 struct OnEvent(Arc<dyn Fn(RecordEvent) + Send + Sync>);
 
@@ -287,13 +293,13 @@ impl std::fmt::Debug for OnEvent {
     }
 }
 
-/// What every task needs.
+/// The state that all tasks share.
 #[derive(Clone, Debug)]
 struct Outlook {
     roster: Arc<Roster>,
     invitations: Invitations,
     outboxes: Arc<Mutex<BTreeMap<NodeNumber, Outbox>>>,
-    /// The connection that each node has dialled last.
+    /// The latest incoming connection from each node.
     callers: Arc<Mutex<BTreeMap<NodeNumber, quinn::Connection>>>,
     on_event: OnEvent,
 }
@@ -311,7 +317,7 @@ impl Outlook {
         self.callers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Opens an outbox, and tells so.
+    /// Opens the outbox for a node, and emits `Up`.
     fn up(&self, to: NodeNumber) -> (mpsc::UnboundedReceiver<Vec<u8>>, Arc<Fill>) {
         let (messages, queue) = mpsc::unbounded_channel();
         let fill = Arc::new(Fill::default());
@@ -324,7 +330,7 @@ impl Outlook {
         (queue, fill)
     }
 
-    /// Closes it, and tells so if it was open.
+    /// Closes the outbox for a node, and emits `Down` if it was open.
     fn down(&self, to: NodeNumber, why: String) {
         let was_up = self.outboxes().remove(&to).is_some();
         if was_up {

@@ -1,4 +1,5 @@
-//! The list of peers as connections: a courier for each node, and the calls of others.
+//! Keeps the connections in line with the peer list: runs a sender for each node, and accepts
+//! incoming connections.
 
 use super::courier::Route;
 use super::{Outlook, reader};
@@ -12,14 +13,14 @@ use std::sync::Arc;
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use tokio::task::AbortHandle;
 
-/// The courier of one node.
+/// The handle of one node's sender task.
 pub(super) struct Courier {
     peer: Peer,
     nudge: Arc<Notify>,
     task: AbortHandle,
 }
 
-/// All couriers and readers of this node. It lives on the thread of records.
+/// All senders and readers of this node, owned by the records thread.
 pub(super) struct Office {
     pub(super) identity: Arc<Identity>,
     pub(super) transport: Arc<quinn::TransportConfig>,
@@ -65,7 +66,7 @@ impl Office {
         host::close(&self.endpoints).await;
     }
 
-    /// Takes another list of peers.
+    /// Applies a new list of peers.
     fn know(&mut self, peers: &Peers) {
         let gone = self.couriers.extract_if(.., |number, courier| {
             peers.get(number) != Some(&courier.peer)
@@ -91,7 +92,7 @@ impl Office {
             {
                 continue;
             }
-            // The same key has served TLS at the start.
+            // Cannot fail: TLS accepted the same key at startup.
             let Ok(crypto) = tls::client(&self.identity, &[tls::RECORDS], peer.fingerprint) else {
                 continue;
             };

@@ -1,4 +1,4 @@
-//! What others send, and new nodes.
+//! Serves incoming connections from members and joiners.
 
 use super::{HELLO, Outlook, RecordEvent, Records};
 use crate::service::comms::host::{self, Ending};
@@ -7,7 +7,7 @@ use quorum_core::ids::NodeNumber;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// Takes calls, as many at once as there are permits.
+/// Accepts connections, with at most one concurrent handshake per permit.
 pub(super) async fn answer(
     endpoint: quinn::Endpoint,
     handshakes: Arc<Semaphore>,
@@ -46,7 +46,8 @@ pub(super) async fn answer(
     }
 }
 
-/// Does a machine call from elsewhere, while the node itself is connected? It was copied with its key.
+/// Returns whether the connection comes from an unlisted address while the real node is connected.
+/// That indicates a machine that was cloned with its key.
 fn is_copy(node: NodeNumber, connection: &quinn::Connection, outlook: &Outlook) -> bool {
     let is_at_home = |caller: &quinn::Connection| {
         let who = tls::who(caller).map(|(who, _)| who);
@@ -58,7 +59,7 @@ fn is_copy(node: NodeNumber, connection: &quinn::Connection, outlook: &Outlook) 
     present.is_some_and(is_at_home) && !is_at_home(connection)
 }
 
-/// Hands over what comes in on one connection, for as long as its node is a member.
+/// Delivers a connection's messages while its node is a member.
 async fn read(node: NodeNumber, connection: &quinn::Connection, outlook: &Outlook) -> Ending {
     let greeted = tokio::time::timeout(host::HANDSHAKE_TIME, async {
         let (mut answers, mut stream) = connection.accept_bi().await.ok()?;
@@ -67,11 +68,11 @@ async fn read(node: NodeNumber, connection: &quinn::Connection, outlook: &Outloo
         answers.write_all(&HELLO).await.ok()?;
         (hello == HELLO).then_some((stream, answers))
     });
-    // Whoever drops the answering half resets it; the caller would take that for an end.
+    // Keep the sending half open: the peer would take dropping it for the end of the link.
     let Ok(Some((mut stream, _answers))) = greeted.await else {
         return Ending::Nonsense;
     };
-    // A connection has one certificate, and a look at it costs more than a message.
+    // Parse the certificate once, since it never changes and costs more than a message.
     let who = tls::who(connection).map(|(who, _)| who);
     let is_member = || who.and_then(|who| outlook.roster.number(who));
     let older = outlook.callers().insert(node, connection.clone());
@@ -98,7 +99,7 @@ async fn read(node: NodeNumber, connection: &quinn::Connection, outlook: &Outloo
     }
 }
 
-/// One message; its bytes are kept as they arrive, and not before.
+/// Reads one message. Memory is allocated only as its bytes arrive.
 async fn message(stream: &mut quinn::RecvStream) -> Result<Vec<u8>, Ending> {
     let mut length = [0; 4];
     let read = stream.read_exact(&mut length).await;

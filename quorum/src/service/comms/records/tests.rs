@@ -1,4 +1,4 @@
-//! What a member can send that no member sends.
+//! Tests of protocol violations by a member, and of network outages.
 
 use super::courier::DIAL_TIME;
 use super::{HELLO, RecordEvent, Records};
@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-/// Says hello and these bytes to a node that has this key as a member; brings why the connection ended, and what the
-/// node has received.
+/// Connects as a member, and sends the hello and `bytes`. Returns why the connection closed, and
+/// the messages that the node received.
 fn say(bytes: Vec<u8>) -> (quinn::ConnectionError, Vec<Vec<u8>>) {
     let folder = |name| {
         let name = format!(

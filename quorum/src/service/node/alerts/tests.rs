@@ -1,4 +1,4 @@
-//! What agents find, and an agent of Debian's that finds it.
+//! Tests of the environment that alert agents receive, including a run of one of Debian's agents.
 
 use super::{Agent, Teller, environment};
 use crate::service::events::Event;
@@ -7,7 +7,7 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// One that writes a line for each alert into a file. Of the package `pacemaker-common`.
+/// An agent from the package `pacemaker-common` that writes a line to a file for each alert.
 const FILE_AGENT: &str = "/usr/share/pacemaker/alerts/alert_file.sh.sample";
 
 fn event(kind: &str, of: &[&str]) -> Event {
@@ -82,7 +82,7 @@ fn an_agent_of_debian_s_understands_every_event() {
         agent.run(&environment.into_iter().collect()).unwrap();
         let written = std::fs::read_to_string(&heard).unwrap();
         std::fs::remove_file(&heard).unwrap();
-        // Of a kind that it does not know the agent writes all that it found.
+        // For an unknown kind of alert, the agent dumps its environment.
         assert_eq!(
             written.contains("CRM_alert_desc=it happened"),
             written.contains("Unhandled")

@@ -1,4 +1,5 @@
-//! Finding out whether alerts work before one is needed: `qctl alert test` and `qctl cluster check`.
+//! Finding out whether alerts work before one is needed: `qctl alert test` and
+//! `qctl cluster check`.
 
 use super::super::canvass::{Question, Replies};
 use super::super::looks::no_such;
@@ -39,7 +40,7 @@ impl Service {
 }
 
 impl Alerts {
-    /// Returns the work of sending a test event from this node, for another thread.
+    /// Returns a closure that sends a test event from this node, to be run on another thread.
     pub(in crate::service::node) fn test(
         &self,
         alert: Option<String>,
@@ -64,7 +65,7 @@ impl Alerts {
                 node: teller.node.clone(),
                 error: agent.send(&event, &teller, &known.nodes).err(),
             };
-            // At the same time, so that one that hangs does not use up the time of the others.
+            // Run the alerts concurrently, so that one that hangs does not use up the others' time.
             std::thread::scope(|scope| {
                 let tests = chosen.map(|agent| scope.spawn(move || test(agent)));
                 let tests: Vec<_> = tests.collect();
@@ -74,7 +75,8 @@ impl Alerts {
         }
     }
 
-    /// Returns the work of finding out what each alert lacks on this node, without sending anything.
+    /// Returns a closure that finds the problems of each alert on this node, without sending
+    /// anything.
     pub(in crate::service::node) fn inspect(
         &self,
     ) -> impl FnOnce() -> BTreeMap<String, String> + Send + use<> {
@@ -117,7 +119,7 @@ fn is_program(program: &str) -> bool {
     std::env::split_paths(&folders).any(|folder| runs(&folder.join(program)))
 }
 
-/// The results of all nodes. One that has not replied has failed the test.
+/// Collects the results of all nodes. A node that has not replied has failed the test.
 pub(in crate::service::node) fn tested(replies: &Replies) -> Vec<AlertTest> {
     let parse = |reply: &Vec<u8>| serde_json::from_slice::<Vec<AlertTest>>(reply).ok();
     let silent = replies.silent.iter().map(|node| AlertTest {

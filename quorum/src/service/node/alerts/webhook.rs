@@ -1,7 +1,8 @@
-//! Posts an event as JSON to a URL that stands in a file.
+//! Posts an event as JSON to a URL that is stored in a file.
 //!
-//! `curl` sends it, so the host's certificates and proxy settings apply. The URL of a chat contains
-//! a secret: it reaches `curl` on standard input, and appears in no argument and no message.
+//! `curl` sends the request, so the host's certificates and proxy settings apply. The URL of a chat
+//! contains a secret, so it is passed to `curl` on standard input and never appears in arguments or
+//! messages.
 
 use crate::service::events::Event;
 use crate::service::files;
@@ -15,15 +16,16 @@ pub(super) const PROGRAM: &str = "curl";
 
 const FILE_BYTES_MAX: u64 = 8 * 1024;
 
-/// With these bounds the whole request fits into a pipe, so writing it never waits.
+/// With these limits the whole request fits into a pipe, so writing it never blocks.
 const TEXT_CHARS_MAX: usize = 2000;
 const NAMES_MAX: usize = 16;
 
-/// Three attempts at most, which end before an alert's time does. `-q` must come first.
+/// The options of `curl`: at most three attempts, which finish within the alert's timeout. `-q`
+/// must come first.
 const OPTIONS: &str = "-q --silent --globoff --proto =http,https --max-time 10 --retry 2 \
     --retry-max-time 15 --output /dev/null --write-out %{http_code} --config -";
 
-/// Posts the event, and waits for the answer.
+/// Posts the event, and waits for the response.
 pub(super) fn post(file: &str, cluster: &str, node: &str, event: &Event) -> Result<(), String> {
     let url = url_in(file)?;
     let text: String = event.text.chars().take(TEXT_CHARS_MAX).collect();
@@ -47,7 +49,7 @@ pub(super) fn post(file: &str, cluster: &str, node: &str, event: &Event) -> Resu
     curl.stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut curl = super::spawn(&mut curl).map_err(|why| format!("{PROGRAM}: {why}"))?;
     if let Some(mut input) = curl.stdin.take() {
-        // If it does not read, its status says why.
+        // If `curl` does not read its input, its exit status gives the reason.
         drop(input.write_all(request.as_bytes()));
     }
     let status = super::wait(&mut curl)?;
@@ -67,14 +69,14 @@ pub(super) fn post(file: &str, cluster: &str, node: &str, event: &Event) -> Resu
     Err(format!("the URL in {file}: {why}"))
 }
 
-/// A value in a configuration file of `curl`.
+/// Quotes a value for a `curl` configuration file.
 fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
-/// Reads the URL. No error repeats the content of the file.
+/// Reads the URL from the file. Errors never include the file's contents.
 pub(super) fn url_in(file: &str) -> Result<String, String> {
-    // To open a pipe would wait for ever.
+    // Opening a FIFO would block forever.
     if !Path::new(file).is_file() {
         return Err(format!("there is no file {file}"));
     }

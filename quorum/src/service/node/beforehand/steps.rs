@@ -1,6 +1,7 @@
-//! The questions to the nodes for a step of `config apply`, which changes several groups at once.
+//! Preflight checks for a step of `config apply`, which changes several groups at once.
 //!
-//! Every member is asked about all of them. Each group is then judged by the answers of the nodes that may run it.
+//! Every member is queried about all the groups. Each group is then validated against the replies
+//! of the nodes that may run it.
 
 use super::super::Service;
 use super::super::prospects::{self, Prospect, ProspectSeen};
@@ -13,11 +14,11 @@ use quorum_core::database::Effect;
 use quorum_core::views::{Group, Resource};
 use std::ops::Range;
 
-/// The answers of nodes, by their names.
+/// Replies by node name.
 type Answers<T> = [(String, Vec<T>)];
 
 impl Service {
-    /// What the nodes have to be asked before this step is made, if anything.
+    /// Returns the preflight query that this step needs, if any.
     pub(super) fn wanted_by_step(&self, revisions: &[Revision]) -> Result<Option<Wanted>, Problem> {
         let mut all = Wanted::default();
         for (_, wanted) in self.wanted_by_groups(revisions)? {
@@ -27,7 +28,7 @@ impl Service {
         Ok((all != Wanted::default()).then_some(all))
     }
 
-    /// Why this step is refused, after the nodes have answered.
+    /// Returns the reason to refuse this step, if the nodes' replies give one.
     pub(super) fn refusal_of_step(
         &self,
         revisions: &[Revision],
@@ -44,7 +45,7 @@ impl Service {
             count(|one| one.units.len()),
             count(|one| one.prospects.len()),
         );
-        // Answers are matched to questions by their order.
+        // Results are matched to the queried items by position.
         if units.iter().any(|(_, all)| all.len() != unit_count)
             || seen.iter().any(|(_, all)| all.len() != count)
         {
@@ -99,7 +100,7 @@ impl Service {
         Ok(groups)
     }
 
-    /// Are these nodes online? No names stand for all nodes.
+    /// Returns whether all these nodes are online. An empty list means all nodes.
     fn all_are_members(&self, only: &[String]) -> bool {
         let (nodes, members) = (&self.node.views().nodes, self.members());
         let is_member = |name: &String| {
@@ -116,7 +117,7 @@ impl Service {
     }
 }
 
-/// The services of systemd that the group did not have before.
+/// Returns the systemd services that the group did not have before.
 fn new_units(before: Option<&Group>, after: &Group) -> Vec<String> {
     let unit = |one: &Resource| {
         one.parameters
@@ -131,7 +132,7 @@ fn new_units(before: Option<&Group>, after: &Group) -> Vec<String> {
     new.collect()
 }
 
-/// The answers to some of the questions, from the nodes that may run their group.
+/// Returns one range of the results, from the nodes that may run the corresponding group.
 fn part<T: Clone>(
     all: &Answers<T>,
     asked: &Range<usize>,

@@ -1,4 +1,4 @@
-//! What several nodes have found, compared.
+//! Compares the results of the nodes' self-checks.
 
 use super::Finding;
 use super::look::Look;
@@ -9,30 +9,31 @@ use quorum_core::views::DiskSet;
 use quorum_core::views::Views;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Wall clocks may be so far apart: order comes from no clock, but people compare times of events.
+/// Maximum tolerated skew between wall clocks. Ordering never depends on clocks, but operators
+/// compare the times of events.
 const CLOCKS_APART_MS: u64 = 1000;
 
-/// A node as it has answered.
+/// One node's reply.
 pub(super) struct Answer {
     pub(super) look: Look,
-    /// The wall clock of the node that compares, when this answer came.
+    /// The comparing node's wall-clock time when the reply arrived.
     pub(super) clock_ms: u64,
 }
 
-/// Everything that the comparison goes by.
+/// The inputs of the comparison.
 pub(super) struct Compared<'a> {
     pub(super) views: &'a Views,
     pub(super) times: &'a ClusterTimes,
-    /// By the names of the nodes.
+    /// Replies by node name.
     pub(super) answers: BTreeMap<String, Answer>,
-    /// The members.
+    /// The names of the current members.
     pub(super) online: BTreeSet<String>,
     pub(super) programs: BTreeMap<String, BTreeSet<String>>,
     pub(super) versions: Versions,
 }
 
 impl Compared<'_> {
-    /// One finding for each thing that is good on all nodes, and one for each trouble.
+    /// Returns one finding for each check that passes on all nodes, and one for each problem.
     pub(super) fn findings(&self) -> Vec<Finding> {
         let parts = [
             ("nodes", self.nodes(), "every node answers"),
@@ -104,7 +105,7 @@ impl Compared<'_> {
             .collect()
     }
 
-    /// What is wrong with a set of disks.
+    /// Returns the problems of a set of disks.
     fn disks(&self, set: &DiskSet) -> Vec<Trouble> {
         let unseen = self.looks().flat_map(|(node, look)| {
             look.unseen.iter().map(move |(disk, why)| {
@@ -202,7 +203,7 @@ impl Compared<'_> {
         troubles.collect()
     }
 
-    /// Mixed versions come first among the notes. The other notes are only warnings.
+    /// Reports mixed versions, which are the first of the notes. The other notes are only warnings.
     fn versions(&self) -> Vec<Trouble> {
         let notes = self.versions.notes.iter();
         let mixed = notes.take(usize::from(self.versions.mixed));
@@ -248,7 +249,7 @@ impl Compared<'_> {
     }
 }
 
-/// What is wrong, and what to do about it.
+/// A problem and its remedy.
 struct Trouble(String, String);
 
 #[cfg(test)]
@@ -314,7 +315,7 @@ mod tests {
         }
     }
 
-    /// What is told as a trouble when b has found this, and a that all is well.
+    /// Returns the problems that are reported if node b has this result and node a is healthy.
     fn troubles(found: Look) -> Vec<String> {
         let answer = |look| Answer {
             look,

@@ -1,4 +1,4 @@
-//! How a node looks at itself: its disk, clock, timers, networks, and the programs that its groups need.
+//! A node's self-check: its disk, clock, timers, networks, and the programs that its groups need.
 
 use super::super::seat::Seat;
 use super::takeover::{self, Timing};
@@ -16,54 +16,55 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// A disk that has not answered by then does not.
+/// Timeout after which a disk counts as unresponsive.
 const DISK_MAX: Duration = Duration::from_secs(2);
 
-/// The reads of a takeover are timed until the look has taken this long.
+/// Time from the start of the self-check at which the takeover rehearsal is cut off.
 const LOOK_MAX: Duration = Duration::from_millis(3500);
 
-/// They are not begun with less time than this.
+/// Minimum remaining time for starting the rehearsal.
 const REHEARSAL_MIN: Duration = Duration::from_secs(2);
 
-/// The disk is read so often.
+/// Number of reads that measure the disk's latency.
 const READS: usize = 10;
 
-/// So many timers are set, each for a millisecond.
+/// Number of one-millisecond timers that measure timer lateness.
 const TIMERS: usize = 50;
 
-/// What a node has found. Fields that a node of another version does not send are as for nothing found.
+/// The result of a node's self-check. Fields that another version does not send default to "nothing
+/// found".
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(in crate::service::node) struct Look {
-    /// The version of its program. Only programs of level 1 read it.
+    /// The node's program version. Only programs of level 1 read it.
     pub(super) version: String,
-    /// The set of times that it lives by.
+    /// The node's timing profile.
     pub(super) profile: String,
     /// The wall clock, in milliseconds since 1970, when this was sent.
     pub(super) clock_ms: u64,
-    /// How late its timers came at the most.
+    /// The worst timer lateness, in microseconds.
     pub(super) late_us: u64,
     /// The world-wide name of the disk.
     pub(super) wwid: Option<String>,
-    /// Its slowest answer.
+    /// The disk's slowest response time, in microseconds.
     pub(super) disk_us: u64,
     /// Why the disk cannot be read.
     pub(super) disk_trouble: Option<String>,
-    /// The disks of a set that it does not see, each with the reason.
+    /// The disks of the set that the node cannot see, each with the reason.
     pub(super) unseen: BTreeMap<String, String>,
-    /// What a takeover would need on each disk that votes.
+    /// The takeover timing of each voting disk.
     pub(super) takeover: BTreeMap<String, Timing>,
-    /// Addresses of members that are not heard there.
+    /// The addresses of members from which the node receives no heartbeats.
     pub(super) silent: Vec<(u8, SocketAddr)>,
-    /// Programs of groups that are not there.
+    /// The programs that groups need and the node lacks.
     pub(super) missing: BTreeSet<String>,
-    /// What is wrong with alerts on this node, by their names.
+    /// The problems of alerts on the node, by alert name.
     pub(super) alerts: BTreeMap<String, String>,
-    /// Its addresses, by the prefixes of their networks.
+    /// The node's addresses, by network prefix.
     pub(super) networks: BTreeMap<String, std::net::IpAddr>,
 }
 
-/// What is looked at.
+/// The inputs of a self-check.
 pub(super) struct Task {
     pub(super) seat: Seat,
     pub(super) copy: Database,
@@ -72,7 +73,7 @@ pub(super) struct Task {
 }
 
 impl Task {
-    /// Looks. It waits for the disk.
+    /// Runs the self-check. Blocks on disk I/O.
     pub(super) fn look(self) -> Look {
         let (until, views) = (Instant::now() + LOOK_MAX, self.copy.views());
         let programs = programs(views).into_keys();
@@ -111,7 +112,7 @@ impl Task {
             Ok((wwid, slowest)) => (look.wwid, look.disk_us) = (wwid, micros(slowest)),
             Err(why) => look.disk_trouble = Some(why),
         }
-        // Under SCSI-2 the owner's reservation keeps everybody else from reading.
+        // Under SCSI-2 the owner's reservation keeps all other nodes from reading.
         if self.seat.mode() != Some(Mode::Spc2) && Instant::now() + REHEARSAL_MIN <= until {
             look.takeover = takeover::measure(voters, &self.copy, until);
         }
@@ -123,7 +124,7 @@ pub(super) fn micros(span: Duration) -> u64 {
     u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// The name of the disk, and its slowest answer.
+/// Returns the disk's world-wide name and its slowest response time.
 fn read_disk(seat: &Seat) -> Result<(Option<String>, Duration), String> {
     let options = Options {
         bound: DISK_MAX,
@@ -135,7 +136,7 @@ fn read_disk(seat: &Seat) -> Result<(Option<String>, Duration), String> {
     let disk = crate::service::hosted::open(&seat.disk, &options, cluster, seat.number());
     let mut disk = disk.map_err(|why| why.to_string())?;
     if seat.mode() == Some(Mode::Spc2) {
-        // Its owner's reservation keeps everybody else from reading.
+        // The owner's reservation keeps all other nodes from reading.
         return Ok((disk.identity.wwid.clone(), Duration::ZERO));
     }
     let device = disk.paths.iter_mut().find_map(|path| path.device.take());
@@ -174,7 +175,7 @@ fn is_there(program: &str) -> bool {
     std::env::split_paths(&folders).any(|folder| runs(&folder.join(program)))
 }
 
-/// The programs that commands of groups start, each with those groups.
+/// Returns the programs that the groups' commands start, each with the groups that use it.
 pub(super) fn programs(views: &Views) -> BTreeMap<String, BTreeSet<String>> {
     let mut programs: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for group in views.groups.values() {
@@ -188,7 +189,7 @@ pub(super) fn programs(views: &Views) -> BTreeMap<String, BTreeSet<String>> {
     programs
 }
 
-/// The addresses of these members at which nothing is heard.
+/// Returns the addresses of these members from which no heartbeats arrive.
 pub(super) fn silent(
     views: &Views,
     members: &BTreeSet<NodeNumber>,

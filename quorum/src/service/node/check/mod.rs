@@ -1,7 +1,9 @@
-//! `qctl cluster check`: every member looks at itself, and the node that was asked compares what they found.
+//! `qctl cluster check`: every member checks itself, and the node that received the request
+//! compares the results.
 //!
-//! Who does not answer in time is a finding itself. A node that has just joined, or whose network has just failed, is heard within
-//! that time: so whoever has not answered is asked again.
+//! A node that does not reply in time is itself a finding. A node that has just joined, or whose
+//! network has just failed, becomes reachable within the timeout, so unanswered queries are
+//! repeated.
 
 mod findings;
 mod look;
@@ -25,45 +27,46 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// A disk that does not answer takes two seconds on its node.
+/// Timeout for the nodes' replies. An unresponsive disk delays its node's reply by two seconds.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
-/// Who has not answered is asked again so often.
+/// Interval at which unanswered queries are repeated.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 
-/// An address at which nothing is heard for so long is silent.
+/// How long to wait for heartbeats from an address before reporting it as unreachable.
 const SILENCE: Duration = Duration::from_secs(2);
 
-/// The surveys of this node, and those who wait for its own look.
+/// The cluster checks that this node coordinates, and the state of its own self-check.
 #[derive(Debug, Default)]
 pub(super) struct Surveys {
-    /// What each node has found, and when that came.
+    /// Each node's result, with its time of arrival.
     open: Inquiries<(Look, u64)>,
-    /// Who waits for the look that is under way; nobody when there is none.
+    /// The requesters of the running self-check; empty if none is running.
     askers: Vec<(NodeNumber, u64)>,
-    /// What this node has found. It is told when every address is heard, or at that time.
+    /// This node's result. It is sent once every address is reachable, or at `report_at`.
     found: Option<Look>,
     tell_at: Instant,
     ask_again: Instant,
-    /// The addresses at which other nodes are heard.
+    /// The addresses at which other nodes are reachable.
     pub(super) heard: BTreeSet<(NodeNumber, SocketAddr)>,
 }
 
 impl Surveys {
-    /// Does nobody wait?
+    /// Returns whether no check is pending.
     pub(super) fn is_empty(&self) -> bool {
         self.open.is_empty() && self.found.is_none()
     }
 }
 
 impl Service {
-    /// Somebody asks for the findings of all, or with `of=members` only of those that take part: they answer at once.
+    /// Starts a check of all nodes, or with `of=members` only of the current members, which reply
+    /// promptly.
     pub(super) fn survey(&mut self, ask: Ask) {
         let members = self.members();
         let of_members = ask.query.get("of").is_some_and(|of| of == "members");
         let views = self.node.views();
         let nodes = views.nodes.values();
-        // Whoever leaves is away because somebody wanted that.
+        // Skip nodes that are leaving, because their absence is intended.
         let nodes = nodes.filter(|node| !(node.leaving || node.evicted));
         let nodes = nodes.map(|node| node.number);
         let nodes = nodes.filter(|node| !of_members || members.contains(node));
@@ -73,7 +76,8 @@ impl Service {
         self.look_here(self.me, ticket);
     }
 
-    /// Asks all who have not answered. Whoever is no member yet may be one the next time.
+    /// Queries all members that have not replied. A node that is not a member yet may be one by the
+    /// next retry.
     fn ask_for_looks(&mut self) {
         self.callers.surveys.ask_again = now() + ASK_AGAIN;
         let members = self.members();
@@ -91,7 +95,7 @@ impl Service {
         others.map(|other| other.node).collect()
     }
 
-    /// A node wants this one to look at itself. One look answers all who ask meanwhile.
+    /// Starts a self-check at a node's request. One run serves all requests that arrive meanwhile.
     pub(super) fn look_here(&mut self, from: NodeNumber, ticket: u64) {
         if self.callers.surveys.askers.contains(&(from, ticket)) {
             return;
@@ -113,22 +117,22 @@ impl Service {
         let look = move || {
             let mut look = task.look();
             (look.alerts, look.networks) = (alerts(), warnings::own_networks());
-            // Whoever has ended wants no answer.
+            // If the service has exited, the result is not needed.
             let _ended = to.send(Letter::Looked(Box::new(look)));
         };
         let thread = std::thread::Builder::new().name("look".into()).spawn(look);
         if thread.is_err() {
-            // Nobody answers for this node, and that is what is found.
+            // This node will not reply, which the check reports as a finding.
             self.callers.surveys.askers.clear();
         }
     }
 
-    /// This node has looked at itself.
+    /// Stores the result of this node's self-check.
     pub(super) fn looked(&mut self, look: Look) {
         self.callers.surveys.found = Some(look);
     }
 
-    /// Tells what this node has found to all who have asked.
+    /// Sends this node's result to all requesters.
     fn tell_look(&mut self) {
         let Some(mut look) = self.callers.surveys.found.take() else {
             return;
@@ -151,7 +155,7 @@ impl Service {
         }
     }
 
-    /// What a node has found; of a later version, as much of it as this one understands.
+    /// Records a node's result, ignoring unknown fields from later versions.
     pub(super) fn look_came(&mut self, from: NodeNumber, ticket: u64, look: &[u8]) {
         if let Ok(look) = serde_json::from_slice(look) {
             let look = (look, clock().clock.wall_ms);
@@ -159,7 +163,7 @@ impl Service {
         }
     }
 
-    /// Compares what the nodes have found.
+    /// Advances the pending checks, and compares the results of those that are complete.
     pub(super) fn finish_surveys(&mut self) {
         self.tell_look();
         if !self.callers.surveys.open.is_empty() && now() >= self.callers.surveys.ask_again {

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 /// Round trips until a challenger's key is on a disk. Earlier leases are counted from then.
 const ROUND_TRIPS_TO_REGISTER: u32 = 10;
 
-/// Round trips in all, without reading the log, until the first change is durable.
+/// Total round trips until the first change is durable, not counting the read of the log.
 const ROUND_TRIPS_TO_WRITE: u32 = 36;
 
 /// What a node has measured on one disk.
@@ -24,11 +24,11 @@ const ROUND_TRIPS_TO_WRITE: u32 = 36;
 pub(super) struct Timing {
     round_trip_us: u64,
     read_us: u64,
-    /// The log had not been read to its end after that time.
+    /// Whether reading the log was still unfinished after `read_us`.
     unfinished: bool,
 }
 
-/// Measures these disks side by side, as a takeover reads them.
+/// Measures these disks concurrently, as a takeover reads them.
 pub(super) fn measure(
     disks: Vec<(String, Seat)>,
     copy: &Database,
@@ -57,7 +57,7 @@ impl Timing {
         Duration::from_micros(self.round_trip_us)
     }
 
-    /// From the owner's failure until its groups may start elsewhere.
+    /// Estimates the time from the owner's failure until its groups may start elsewhere.
     fn takeover(&self, times: &ClusterTimes) -> Duration {
         let leases = times.lease + times.freeze + self.round_trip() * ROUND_TRIPS_TO_REGISTER;
         let log = times.arbitration.challenge_wait
@@ -106,7 +106,8 @@ impl Timing {
 }
 
 impl Compared<'_> {
-    /// Each path that is too slow, or else the slowest one. Nothing if no node has measured any.
+    /// Returns a finding for each path that is too slow, or else for the slowest path. Returns none
+    /// if there are no measurements.
     pub(super) fn takeover(&self) -> Vec<Finding> {
         let paths = self.answers.iter().flat_map(|(node, answer)| {
             let timings = answer.look.takeover.iter();

@@ -1,5 +1,5 @@
-//! What works today and is still a risk. A warning is a good finding with a next step, so it does not
-//! change the exit code.
+//! Warnings about setups that work but are risky. A warning is a good finding with a next step, so
+//! it does not change the exit code.
 
 use super::Finding;
 use super::findings::Compared;
@@ -18,7 +18,7 @@ pub(super) fn own_networks() -> BTreeMap<String, IpAddr> {
         };
         !(one.is_loopback || one.is_single || is_link_local) && one.fault.is_none()
     });
-    // A second address on the same interface is no second network. IPv4 sorts first.
+    // A second address on the same interface is not a second network. IPv4 sorts first.
     let mut usable: Vec<_> = usable.collect();
     usable.sort_by_key(|one| one.address);
     let mut interfaces = BTreeSet::new();
@@ -73,7 +73,7 @@ impl Compared<'_> {
         ))
     }
 
-    /// The nodes talk on one network, although all of them are in another one as well.
+    /// Warns if the nodes communicate over only one network although they all share another.
     fn single_network(&self) -> Option<Finding> {
         let mut used = Vec::new();
         for name in self.answers.keys() {

@@ -80,7 +80,7 @@ impl Service {
         }
     }
 
-    /// What the record of this group cannot protect against yet.
+    /// Returns a warning about what this group's record cannot protect against yet.
     fn missing_protection(&self, group: &Group) -> Option<String> {
         let marks = &group.copies.as_ref()?.marks;
         let mut all = group.replicated();
@@ -100,7 +100,7 @@ impl Service {
         })
     }
 
-    /// A problem for each copy that the next failure could not fall back on, and for each fault.
+    /// Returns a problem for each copy that a failover could not use, and for each fault.
     pub(in crate::service::node) fn copy_troubles(&self) -> Vec<String> {
         let views = self.node.views();
         let is_needed = |copy: &DataCopy| {

@@ -1,14 +1,14 @@
 //! This node's copies of replicated groups.
 //!
 //! ```text
-//!   database, members ──► a thread for each group ──► questions ──► the owner
-//!                           │ looks, acts                reports ──► the other nodes, for status
+//!   database, members ──► a thread for each group ──► proposals ──► the owner
+//!                           │ inspects, acts            reports ──► the other nodes, for status
 //!                           ▼
 //!                         DRBD, PostgreSQL, …
 //! ```
 //!
-//! The deciding thread only passes values on. Reports are volatile. One that is missing only delays
-//! a copy, and an answer in one names the question that it is for.
+//! The node's thread only forwards values. Reports are not persisted: a lost report only delays a
+//! copy, and a reply within a report names the query that it belongs to.
 
 mod documents;
 mod part;
@@ -40,32 +40,32 @@ use std::time::Duration;
 
 /// The author of every change of a record.
 pub(super) const ASKED_BY: &str = "copies";
-/// The tickets of questions begin here, far above those of people.
+/// The first ticket used for proposals, far above the tickets of client requests.
 const FIRST_TICKET: u64 = 1 << 62;
-/// The threads get news of the members this often, and news of the database at once.
+/// Interval at which the threads get membership updates. Database changes reach them immediately.
 const MIND_EVERY: Duration = Duration::from_millis(50);
-/// A node that is not heard for this long loses its place in the record.
+/// How long a node may be unreachable before it is removed from the record.
 const ABSENT_AFTER: Duration = Duration::from_millis(250);
-/// Reports are repeated, because a connection may have lost one.
+/// Interval at which reports are repeated, because a connection may have lost one.
 const REPORT_EVERY: Duration = Duration::from_secs(2);
 /// The first pause between two requests to a member that has never reported. Each further pause
 /// is four times as long, because version 0.1.1 never replies and logs every request as an error.
 const FIRST_GREETING_PAUSE: Duration = Duration::from_millis(500);
 
-/// What the thread of a group tells the service.
+/// A message from a group's thread to the service.
 #[derive(Debug)]
 pub(super) enum Note {
-    /// For the owner. The number comes back with the answer.
+    /// A proposal for the owner. The number is returned with the reply.
     Ask(u64, Proposal),
     Report(Box<Report>),
     Trouble(String),
 }
 
-/// The service's end of a thread.
+/// The service's handle to a group's thread.
 struct Kept {
     mail: Sender<Mail>,
     charge: Charge,
-    /// The ticket of its open question, and its own number for it.
+    /// The ticket of the pending proposal, and the thread's own number for it.
     asked: Option<(u64, u64)>,
 }
 
@@ -74,15 +74,16 @@ pub(super) struct Replication {
     known: SharedMap<String, Group>,
     replicated: BTreeSet<String>,
     kept: BTreeMap<String, Kept>,
-    /// What each node has reported last, this one included. A node that is here knows of copies.
+    /// The latest reports of each node, including this one. A node with an entry supports
+    /// replication.
     reports: BTreeMap<NodeNumber, Reports>,
     /// Changes that wait for a newer report, with the times at which they arrived.
     pub(super) deferred: Vec<(Ask, Instant)>,
     next_ticket: u64,
     minded: (Position, Instant),
     reported_at: Instant,
-    /// For each member that has never reported: the start of its service that was asked, when to
-    /// ask it again, and the pause after that.
+    /// For each member that has never reported: the incarnation that was asked, when to ask again,
+    /// and the pause after that.
     greetings: BTreeMap<NodeNumber, (Option<Life>, Instant, Duration)>,
 }
 
@@ -118,7 +119,8 @@ impl Replication {
         }
     }
 
-    /// The previous connection to this node may have lost the request for its reports.
+    /// Resets the backoff for this node, because the previous connection may have lost the request
+    /// for its reports.
     pub(super) fn reconnected(&mut self, node: NodeNumber) {
         self.greetings.remove(&node);
     }
@@ -129,7 +131,7 @@ impl Replication {
 }
 
 impl Service {
-    /// Passes on what has changed to the threads of the groups.
+    /// Forwards changes to the groups' threads.
     pub(super) fn mind_copies(&mut self) {
         let (at, position) = (now(), self.node.copy().position());
         let (known, then) = self.copies.minded;
@@ -181,7 +183,7 @@ impl Service {
 
     fn charge(&mut self, name: &str, at: Instant) {
         let Some(charge) = self.charge_of(name, at) else {
-            // A database that is being fetched anew has no groups.
+            // Require a lease, because a replica that is being fetched again has no groups.
             if self.node.lease().acts(at)
                 && let Some(kept) = self.copies.kept.remove(name)
             {
@@ -200,7 +202,7 @@ impl Service {
         }
         let (letters, group) = (self.letters.clone(), name.to_owned());
         let tell = move |note| drop(letters.send(Letter::Copies(group.clone(), Box::new(note))));
-        // Without a thread it is tried again at the next look.
+        // If the thread cannot be spawned, the next poll retries.
         if let Ok(mail) = replica::start(&self.copies.places, name, charge.clone(), tell) {
             let asked = None;
             let kept = Kept {
@@ -212,7 +214,8 @@ impl Service {
         }
     }
 
-    /// What the thread of this group has to know; none if this node keeps no copy of it.
+    /// Returns the input for this group's thread, or `None` if this node keeps no copy of the
+    /// group.
     fn charge_of(&self, name: &str, at: Instant) -> Option<Charge> {
         let views = self.node.views();
         let group = views.groups.get(name)?;
@@ -230,7 +233,7 @@ impl Service {
         let report = |peer: &Peer| self.copies.report(NodeNumber(peer.number), name);
         let mut duty = Duty::default();
         duty.me.clone_from(&me.name);
-        // A node that has left hears of no further change, so it follows nobody.
+        // A node that has left receives no further changes, so it follows no primary.
         duty.assignment = group
             .assignment
             .clone()
@@ -332,7 +335,7 @@ impl Service {
         }
     }
 
-    /// The thread of a group has something to say.
+    /// Handles a message from a group's thread.
     pub(super) fn copies_noted(&mut self, group: String, note: Note) {
         match note {
             Note::Ask(number, proposal) => self.ask_for_record(group, number, proposal),
@@ -399,11 +402,11 @@ impl Service {
         );
     }
 
-    /// Another node reports its copies.
+    /// Handles another node's reports about its copies.
     pub(super) fn copies_reported(&mut self, node: NodeNumber, reports: Reports, wants_ours: bool) {
         let before = self.copies.reports.insert(node, reports);
         if before.as_ref() != self.copies.reports.get(&node) {
-            // A start on that node may be waiting for this one.
+            // Poll immediately, because a start on that node may be waiting for this node.
             self.copies.minded.1 = Instant::ZERO;
         }
         if wants_ours {

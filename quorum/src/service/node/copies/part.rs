@@ -2,10 +2,10 @@
 //!
 //! | file of a resource | meaning |
 //! |---|---|
-//! | `follows`, until the next boot | the assignment whose primary it follows |
+//! | `follows`, until the next boot | the assignment whose primary the copy follows |
 //! | `follows_key`, until the next boot | the password of that primary's start |
-//! | `history`, durable | the last accepted loss that it has followed or was promoted after |
-//! | `refilled`, durable | the last request for a new copy that it has carried out |
+//! | `history`, durable | the last accepted loss after which the copy followed or was promoted |
+//! | `refilled`, durable | the last refill request that was carried out |
 
 use super::replica::{Charge, line};
 use crate::kinds::standby::gate::{self, Leave, Verdict};
@@ -27,11 +27,12 @@ pub(super) struct Part {
     pub(super) folder: PathBuf,
     notes: PathBuf,
     pub(super) standby: Box<dyn Standby>,
-    /// The open wish for a promotion at the last look.
+    /// The promotion request that was pending at the last inspection.
     wish: Option<String>,
-    /// The wish and the phase at the last look, and since when they have been so.
+    /// The promotion request and the phase at the last inspection, and when either last changed.
     seen: (Option<String>, Phase, Instant),
-    /// The assignment under which its primary has stopped in good order, until the next one.
+    /// The assignment under which this copy stopped cleanly as primary. Kept until the next
+    /// assignment.
     stopped: Option<Position>,
 }
 
@@ -64,19 +65,19 @@ impl Part {
         files::read(&self.notes.join("history"))?.parse().ok()
     }
 
-    /// Whether a loss was accepted that this copy knows nothing of.
+    /// Returns whether a data loss has been accepted that this copy has not yet taken into account.
     pub(super) fn is_behind(&self, charge: &Charge) -> bool {
         let accepted = charge.duty.record.as_ref().and_then(|one| one.accepted);
         accepted.is_some() && self.history() != accepted
     }
 
-    /// Whether one of those losses was a restore.
+    /// Returns whether one of the losses that this copy has missed was a restore.
     fn has_missed_restore(&self, charge: &Charge) -> bool {
         let restored = charge.duty.record.as_ref().and_then(|one| one.restored);
         self.is_behind(charge) && restored > self.history()
     }
 
-    /// The request for a new copy that has not been carried out.
+    /// Returns the refill request that has not been carried out yet, if any.
     fn refill(&self, charge: &Charge) -> Option<String> {
         let mut all = charge.duty.record.iter().flat_map(|one| &one.refills);
         let asked = all
@@ -86,7 +87,7 @@ impl Part {
         (files::read(&self.notes.join("refilled")).as_ref() != Some(&asked)).then_some(asked)
     }
 
-    /// The copy is now of the group's present history.
+    /// Records that the copy now belongs to the group's current history.
     pub(super) fn note_history(&self, charge: &Charge) -> Outcome {
         let accepted = charge.duty.record.as_ref().and_then(|one| one.accepted);
         match accepted.filter(|_| self.is_behind(charge)) {
@@ -102,7 +103,8 @@ impl Part {
         })
     }
 
-    /// What the other nodes are asked under while the resource starts or stops here.
+    /// Returns the id of the query to the other nodes while the resource starts or stops on this
+    /// node.
     pub(super) fn question(&self) -> Option<String> {
         let (wish, phase, _) = &self.seen;
         let wish = wish.as_ref().filter(|_| self.standby.starts_closed())?;
@@ -111,12 +113,12 @@ impl Part {
         (is_starting || is_stopping).then(|| format!("{wish} {is_stopping}"))
     }
 
-    /// Whether it was a closed primary at the last look.
+    /// Returns whether the copy was a closed primary at the last inspection.
     pub(super) fn is_closed(&self) -> bool {
         self.seen.1 == Phase::Closed
     }
 
-    /// Since when its start or its stop has been in the present phase.
+    /// Returns when the resource's start or stop entered its current phase.
     pub(super) const fn changed_at(&self) -> Instant {
         self.seen.2
     }
@@ -137,7 +139,7 @@ impl Part {
         let sight = self.standby.look(&charge.site);
         let is_online = self.seen.0.is_some() && self.wish.is_none() && phase == Phase::Steady;
         if sight.is_err() && is_online && !charge.is_held {
-            // The worker of an older version takes any server for its own.
+            // A worker of an older version mistakes any running server for its own.
             self.standby.refresh(true)?;
         }
         let sight = sight?;
@@ -171,7 +173,8 @@ impl Part {
         Ok((copy, sight))
     }
 
-    /// The assignment whose primary it follows, unless that primary has started again since.
+    /// Returns the assignment whose primary this copy follows, unless that primary has restarted
+    /// since.
     fn followed(&self, charge: &Charge) -> Option<Position> {
         let resource = &self.place.resource;
         let key = files::read(&self.folder.join("follows_key"));
@@ -198,14 +201,15 @@ impl Part {
         wish.map_or(Ok(()), |wish| gate::leave(&self.folder, wish, leave))
     }
 
-    /// Lets an orderly stop end.
+    /// Allows a clean stop to complete.
     pub(super) fn finish(&mut self, charge: &Charge) -> Outcome {
         let released = charge.duty.assignment.as_ref().filter(|one| one.released);
         self.stopped = released.map(|one| one.at);
         self.leave(Leave::Finish)
     }
 
-    /// Gets ready to continue if the group has just moved away. Returns whether it has moved.
+    /// Prepares the copy to continue as a standby if the group has just moved away. Returns whether
+    /// it has moved.
     pub(super) fn warm_up(&mut self, charge: &Charge) -> Result<bool, Trouble> {
         let stopped = self.stopped.take_if(|at| Some(*at) != charge.assignment());
         let is_named = (charge.duty.record.iter()).any(|one| one.names(&charge.duty.me));
@@ -257,8 +261,9 @@ impl Part {
         self.standby.part(site)
     }
 
-    /// Follows the node that has the group, or only continues with it if `progress` is `None`.
-    /// Returns `None` while that node has not sent what this needs.
+    /// Follows the group's primary. If `progress` is `None`, only continues with it, without
+    /// rewinding or refilling. Returns `None` until the primary's node has sent the required
+    /// information.
     pub(super) fn follow(
         &mut self,
         charge: &Charge,

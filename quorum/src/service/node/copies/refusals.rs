@@ -1,4 +1,4 @@
-//! What the nodes know, and the owner does not, against a change to a replicated group.
+//! Reasons to refuse a change to a replicated group that the nodes know and the owner does not.
 
 use super::super::Service;
 use super::super::prospects::{Prospect, ProspectSeen};
@@ -15,7 +15,8 @@ const REPORTED_WITHIN: Duration = Duration::from_secs(3);
 const SILENCE: &str = "not every node has checked the place of its copy in time";
 
 impl Service {
-    /// Refuses new copies while a member does not know them, or one of their nodes is offline.
+    /// Refuses new copies while a member lacks support for replication, or a node that would keep a
+    /// copy is offline.
     pub(in crate::service::node) fn may_replicate(
         &self,
         prospects: &[Prospect],
@@ -50,8 +51,8 @@ impl Service {
         }
     }
 
-    /// Whether only a report stands against this change that may be older than the change. A script
-    /// asks for a restore as soon as it has put the backup in place.
+    /// Returns whether the change is blocked only by a report that may predate it. A script
+    /// requests a restore as soon as it has put the backup in place.
     pub(in crate::service::node) fn needs_newer_report(&self, verb: &Verb, since: Instant) -> bool {
         self.may_use_copy(verb).is_err() && crate::host::now() < since + REPORTED_WITHIN
     }
@@ -62,7 +63,7 @@ impl Service {
         }
     }
 
-    /// Refuses to start from a copy that its node reports as a mixture, and to overwrite other
+    /// Refuses to start from a copy that its node reports as incomplete, and to overwrite unrelated
     /// data.
     pub(in crate::service::node) fn may_use_copy(&self, verb: &Verb) -> Result<(), Problem> {
         let report = |group: &str, node: &str| {
@@ -90,8 +91,8 @@ impl Service {
     }
 }
 
-/// The refusal of a change that makes copies, for the case that a node has not checked their
-/// places.
+/// Returns the error for a change that creates copies, for use when a node has not checked their
+/// locations.
 pub(in crate::service::node) fn of_silence(verb: &Verb) -> Option<Problem> {
     let resources = if let Verb::CreateGroup { resources, .. } = verb {
         resources.as_slice()
@@ -107,7 +108,7 @@ pub(in crate::service::node) fn of_silence(verb: &Verb) -> Option<Problem> {
     Some(Problem::new(code::REFUSED, what, "repeat the command"))
 }
 
-/// Why new copies cannot be made, by what the nodes have found in their places.
+/// Returns why new copies cannot be created, based on what the nodes found at their locations.
 pub(in crate::service::node) fn of_surveys(
     told: &[(String, Vec<ProspectSeen>)],
     all_have_answered: bool,

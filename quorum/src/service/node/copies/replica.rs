@@ -1,5 +1,5 @@
-//! The thread of one replicated group: it looks at this node's copies, asks the [`Steward`] for the
-//! next action, and carries that out.
+//! The thread of one replicated group. It inspects this node's copies, asks the replica controller
+//! ([`Steward`]) for the next action, and performs it.
 
 use super::Note;
 use super::part::Part;
@@ -19,45 +19,48 @@ use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
-/// The time between two looks where the group is elsewhere.
+/// Interval between inspections while the group runs on another node.
 const STANDBY_EVERY: Duration = Duration::from_millis(500);
-/// An action is repeated no sooner than this.
+/// Minimum delay before an action is repeated.
 const REPEAT_AFTER: Duration = Duration::from_millis(30);
-/// For this long after a start or a stop has moved on, copies are inspected ten times as often.
+/// How long copies are inspected ten times as often after a start or stop has made progress.
 const HURRY_FOR: Duration = Duration::from_secs(3);
-/// The gates are read this often meanwhile, which costs much less than an inspection.
+/// Interval at which the gates are read during fast polling. That costs much less than an
+/// inspection.
 const GATES_EVERY: Duration = Duration::from_millis(2);
-/// The marks in the record follow the writes at this interval.
+/// Interval at which the marks in the record are advanced to follow the writes.
 const MARK_EVERY: Duration = Duration::from_mins(1);
-/// Lags are reported this often, because each change goes to all nodes.
+/// Interval between updates of the reported lags, which is limited because each update goes to all
+/// nodes.
 const LAGS_EVERY: Duration = Duration::from_secs(1);
-/// A question without an answer is asked anew after this time.
+/// Timeout after which an unanswered proposal is made again.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// The pause after a step that has failed doubles from the first to the second.
+/// The initial pause after a failed step. It doubles up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// Trouble is reported when it has lasted this long, because each start and stop causes some.
+/// How long an error must last before it is reported, because every start and stop causes transient
+/// errors.
 const TROUBLE_AFTER: Duration = Duration::from_secs(5);
 const TEXT_MAX: usize = 400;
 
-/// What the service knows.
+/// The state that the service passes to a group's thread.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Charge {
     pub(super) duty: Duty,
     pub(super) site: Site,
-    /// An operator holds the group.
+    /// Whether an operator has put the group on hold.
     pub(super) is_held: bool,
     /// The replicated resources.
     pub(super) places: Vec<Place>,
-    /// The passwords of those that are primary on the node that has the group.
+    /// The passwords of the open primaries on the group's node.
     pub(super) keys: Keys,
-    /// The same for its closed primaries.
+    /// The passwords of the closed primaries on the group's node.
     pub(super) closed_keys: Keys,
-    /// The histories of all its primaries.
+    /// The histories of all primaries on the group's node.
     pub(super) lineages: BTreeMap<String, String>,
-    /// What that node asks under.
+    /// The id of the current query from the group's node.
     pub(super) asked: Option<String>,
-    /// The last answer of each other node: its question, and its histories by resource.
+    /// The last reply of each other node: the query's id, and that node's histories by resource.
     pub(super) answers: BTreeMap<String, (String, BTreeMap<String, String>)>,
 }
 
@@ -81,13 +84,13 @@ impl Charge {
 
 pub(super) enum Mail {
     Charge(Box<Charge>),
-    /// The entry that answers the question of this number; none if it was refused.
+    /// The log entry that resulted from the proposal with this number, or `None` if it was refused.
     Answer(u64, Option<Position>),
     /// This node no longer keeps a copy.
     Retire,
 }
 
-/// Starts the thread. When the sender is dropped it ends, and leaves the copies as they are.
+/// Starts the thread. When the sender is dropped, the thread exits and leaves the copies unchanged.
 pub(super) fn start(
     places: &Places,
     group: &str,
@@ -98,7 +101,8 @@ pub(super) fn start(
     let (folder, notes) = (places.copies(), places.state.join("copies").join(group));
     let lock = folder.join(format!(".{group}.lock"));
     let run = move || {
-        // The thread of an earlier life of the service, or of a deleted group, may still be at work.
+        // The thread of an earlier incarnation of the service, or of a deleted group, may still be
+        // running.
         let lock = files::make_folder(&folder).map(|()| File::create(lock));
         if let Ok(Ok(lock)) = &lock {
             let _or_without = lock.lock();
@@ -139,12 +143,13 @@ struct Post {
     end: Option<End>,
     report: Report,
     sent: Option<Report>,
-    /// When this copy was first seen to be filled, and how far it was.
+    /// When the filling of this copy was first observed, and its progress at that time.
     filling: Option<(Instant, u16)>,
 }
 
 impl Post {
-    /// Takes all mail, waiting at most this long for the first. Returns whether there was any.
+    /// Drains the inbox, waiting at most `within` for the first message. Returns whether there was
+    /// any.
     fn collect(&mut self, mut within: Duration) -> bool {
         let mut has_mail = false;
         while self.end.is_none() {
@@ -167,7 +172,7 @@ impl Post {
         }
     }
 
-    /// Notes how far the copy is filled, in thousandths, and estimates the rest.
+    /// Records the fill progress, in thousandths, and estimates the remaining time.
     fn fill(&mut self, filled: Option<u16>) {
         let first = filled.map(|filled| {
             let earlier = self.filling.filter(|(_, first)| *first <= filled);
@@ -181,7 +186,7 @@ impl Post {
         });
     }
 
-    /// Reports a long action, and ends it when the group has gone elsewhere.
+    /// Reports the progress of a long action, and aborts the action if the group has moved.
     fn progress(&mut self, began: Option<Position>, doing: &str, filled: Option<u16>) -> Outcome {
         self.collect(Duration::ZERO);
         self.report.doing = Some(line(doing));
@@ -199,19 +204,20 @@ struct Replica {
     notes: PathBuf,
     parts: Vec<Part>,
     steward: Steward,
-    /// The open question, with its number and its time.
+    /// The pending proposal, with its number and the time it was sent.
     asked: Option<(u64, Question, Instant)>,
     questions: u64,
-    /// No copy follows before this time, unless the assignment changes.
+    /// The assignment and the time before which no copy tries to follow again. A new assignment
+    /// ends the wait.
     rests: Option<(Option<Position>, Instant)>,
     pause: Duration,
-    /// Since when something has been wrong.
+    /// When the current run of errors began.
     trouble: Option<Instant>,
     /// When this node was last without a lease, so that its groups were frozen.
     frozen_at: Option<Instant>,
     /// The last action.
     last: Option<Action>,
-    /// The duty when it last changed, and since when its assignment and its record have been so.
+    /// The latest duty, and when its assignment and its record last changed.
     known: (Duty, Instant, Instant),
     lags_at: Option<Instant>,
 }
@@ -266,7 +272,7 @@ impl Replica {
         }
     }
 
-    /// Notes what went wrong, and returns the pause before the next try.
+    /// Records an error, and returns the pause before the next attempt.
     fn failed(&mut self, Trouble(why): &Trouble) -> Duration {
         let (why, since) = (line(why), *self.trouble.get_or_insert_with(Instant::now));
         self.post.report.doing = None;
@@ -283,8 +289,8 @@ impl Replica {
         STANDBY_EVERY
     }
 
-    /// Whether a start or a stop on this node has moved on a moment ago. After a long checkpoint,
-    /// a failed look is the only sign that the server has begun to stop.
+    /// Returns whether a start or stop on this node has just made progress. After a long
+    /// checkpoint, a failed inspection is the only sign that the server has begun to stop.
     fn hurries(&self) -> bool {
         let is_stopping = self.known.0.assignment.iter().any(|one| one.released);
         let changes = self.parts.iter().map(Part::changed_at);
@@ -293,19 +299,21 @@ impl Replica {
         self.post.charge.own_assignment().is_some() && last.elapsed() < HURRY_FOR
     }
 
-    /// One look and at most one action. Returns the pause before the next turn.
+    /// Inspects the copies and performs at most one action. Returns the pause before the next
+    /// iteration.
     fn turn(&mut self) -> Result<Duration, Trouble> {
         let charge = self.post.charge.clone();
         if let Some((is_entry, actions)) = self.answer() {
             if !is_entry {
-                // A refused question is not repeated at once: each takes room in the log.
+                // Do not repeat a refused proposal immediately, because each one takes space in the
+                // log.
                 return Ok(PAUSE_MIN);
             }
             for action in actions {
                 self.carry_out(&charge, action)?;
             }
         }
-        // The actions that an answer allows name parts by their index.
+        // The actions that a reply allows refer to `parts` by index, so keep it stable until then.
         if self.asked.is_none() {
             self.open_parts(&charge)?;
         }
@@ -356,7 +364,8 @@ impl Replica {
         Ok(pause)
     }
 
-    /// Whether the answer to the open question is an entry, and what it allows, if it has come.
+    /// Takes the reply to the pending proposal, if it has arrived. Returns whether the proposal was
+    /// logged, and the actions that this allows.
     fn answer(&mut self) -> Option<(bool, Vec<Action>)> {
         let answer = self.post.answer.take();
         let (number, question, since) = self.asked.take()?;
@@ -370,7 +379,7 @@ impl Replica {
         None
     }
 
-    /// Notes the times of changes, and has the data read anew for a question or another start.
+    /// Records when the duty changed, and has the data read again for a new query or another start.
     fn take_note(&mut self, charge: &Charge) -> Outcome {
         if !charge.duty.is_fresh {
             self.frozen_at = Some(Instant::now());
@@ -396,13 +405,13 @@ impl Replica {
         Ok(())
     }
 
-    /// The question of the node that has the group, unless this node has answered it.
+    /// Returns the query from the group's node, unless this node has already replied to it.
     fn open_question(&self, charge: &Charge) -> Option<String> {
         let answered = self.post.report.answers.as_ref().map(|(to, _)| to);
         charge.asked.clone().filter(|asked| Some(asked) != answered)
     }
 
-    /// Brings the parts in line with the group's resources.
+    /// Opens and retires copies so that they match the group's resources.
     fn open_parts(&mut self, charge: &Charge) -> Outcome {
         if self.parts.iter().map(|part| &part.place).eq(&charge.places) {
             return Ok(());
@@ -436,12 +445,12 @@ impl Replica {
                     sights.push(sight);
                 }
                 Err(why) => {
-                    // A start would otherwise wait for its whole time limit, and not learn the reason.
+                    // A start would otherwise wait for its whole timeout, and not learn the reason.
                     if self
                         .trouble
                         .is_some_and(|since| since.elapsed() >= TROUBLE_AFTER)
                     {
-                        // A frozen server cannot answer, and that is no reason to fail its start.
+                        // A frozen server cannot respond, and that is no reason to fail its start.
                         if self
                             .frozen_at
                             .is_none_or(|at| at.elapsed() >= 2 * TROUBLE_AFTER)
@@ -464,7 +473,7 @@ impl Replica {
             let answers = answers.map(|(node, (_, all))| (node.clone(), lineage(all)));
             copy.answers = answers.collect();
         }
-        // A copy that an earlier primary can still write to does not know how far it will come.
+        // While an earlier primary can still write to a copy, the copy's final position is unknown.
         let is_settled = |copy: &Inspection| match copy.look.role {
             Role::Apart => true,
             Role::Follows(at) => {
@@ -563,7 +572,7 @@ impl Replica {
             .collect();
     }
 
-    /// Returns whether the next action may follow soon.
+    /// Performs an action. Returns whether the next action may follow soon.
     fn carry_out(&mut self, charge: &Charge, action: Action) -> Result<bool, Trouble> {
         let (site, began, post) = (&charge.site, charge.assignment(), &mut self.post);
         let mut progress = |doing: &str, filled| post.progress(began, doing, filled);
@@ -572,7 +581,7 @@ impl Replica {
                 self.questions += 1;
                 self.asked = Some((self.questions, proposal.question.clone(), Instant::now()));
                 (self.post.tell)(Note::Ask(self.questions, proposal));
-                // The answer wakes this thread.
+                // The reply wakes this thread.
                 return Ok(false);
             }
             Action::Follow(index) => return self.follow(charge, index, true),
@@ -604,7 +613,7 @@ impl Replica {
         Ok(true)
     }
 
-    /// `may_give_up`: the copy may be rewound or filled.
+    /// Makes a copy follow the primary. With `may_overwrite`, the copy may be rewound or refilled.
     fn follow(
         &mut self,
         charge: &Charge,
@@ -618,8 +627,8 @@ impl Replica {
         else {
             return Ok(false);
         };
-        // A copy that drops its connection at once is not set up again at once either. A closed
-        // primary does not wait long.
+        // Back off if the copy keeps dropping its connection, except when continuing with a closed
+        // primary, which does not wait long.
         let is_again = self.rests.is_some_and(|(earlier, until)| {
             earlier == at && until.elapsed() < 2 * PAUSE_MAX && may_give_up
         });
@@ -633,7 +642,7 @@ impl Replica {
     }
 }
 
-/// A text from a tool, as one bounded line.
+/// Converts a tool's output to a single line of limited length.
 pub(super) fn line(text: &str) -> String {
     let plain = |c: char| if c.is_control() { ' ' } else { c };
     text.chars().map(plain).take(TEXT_MAX).collect()

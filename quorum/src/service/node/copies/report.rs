@@ -5,24 +5,24 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// By the names of the groups.
+/// Reports by group name.
 pub(in crate::service::node) type Reports = BTreeMap<String, Report>;
 
 /// One node's copies of one group.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(in crate::service::node) struct Report {
-    /// The two fields below are known.
+    /// Whether the copies have been inspected, so that the next two fields are valid.
     pub(super) has_looked: bool,
-    /// One of the copies is whole.
+    /// Whether at least one copy is complete.
     pub(super) has_data: bool,
-    /// All are.
+    /// Whether all copies are complete.
     pub(super) is_whole: bool,
-    /// One is empty, or only partly filled.
+    /// Whether any copy is empty or only partly filled.
     pub(super) is_partial: bool,
-    /// The assignment whose primary all of them follow.
+    /// The assignment whose primary all the copies follow.
     pub(super) follows: Option<String>,
-    /// The assignment under which they are primary.
+    /// The assignment under which the copies are primary.
     pub(super) leads: Option<String>,
     /// The passwords for standbys, by resource.
     pub(super) keys: Keys,
@@ -31,26 +31,29 @@ pub(in crate::service::node) struct Report {
     pub(super) left_s: Option<u64>,
     pub(super) trouble: Option<String>,
 
-    /// Its program answers questions, and can continue with a closed primary.
+    /// Whether the node's program replies to queries, and can continue with a closed primary.
     pub(super) is_answering: bool,
     /// The assignment under which some of the copies are closed primaries.
     pub(super) closed: Option<String>,
-    /// Their passwords. An older program would begin to follow if they were among the others.
+    /// The passwords of the closed primaries. An older program would start following if they were
+    /// in `keys`.
     pub(super) closed_keys: Keys,
-    /// The histories of its primaries, by resource.
+    /// The histories of the node's primaries, by resource.
     pub(super) lineages: BTreeMap<String, String>,
-    /// It wants to know how far the other copies are. The text begins with its assignment.
+    /// The id of the node's query for the positions of the other copies. It begins with the node's
+    /// assignment.
     pub(super) asks: Option<String>,
-    /// The last such question of another node, and the histories that were found after it.
+    /// The id of the last query from another node, and the histories that were read after it
+    /// arrived.
     pub(super) answers: Option<(String, BTreeMap<String, String>)>,
-    /// What its copies let the others know, by resource.
+    /// The facts that the node's copies share with the other copies, by resource.
     pub(super) facts: BTreeMap<String, Facts>,
-    /// Of a primary: how many bytes each other copy is behind.
+    /// On a primary: how many bytes each other copy is behind.
     pub(super) lags: BTreeMap<String, u64>,
     pub(super) timeline: Option<u32>,
-    /// One of the copies is other data than the record speaks of.
+    /// Whether any copy holds data unrelated to the data that the record describes.
     pub(super) is_foreign: bool,
-    /// Why its copies are not to be called current.
+    /// Why the node's copies must not be considered current.
     pub(super) flaw: Option<String>,
     pub(super) faults: Vec<String>,
     pub(super) warnings: Vec<String>,

@@ -1,11 +1,13 @@
-//! Services without their quorum disk, by an operator's word.
+//! Running without the quorum disk, on an operator's confirmation.
 //!
-//! The disk does not answer, and nobody else is there. Then one machine may run everything: an emulated disk in its state folder takes
-//! the place of the quorum disk, and its own copy of the database goes there. It ends by itself when the disk answers.
+//! If the disk does not respond and no other node is reachable, one machine may run all groups. An
+//! emulated disk in its state directory substitutes for the quorum disk, and receives the machine's
+//! replica of the database. This mode ends automatically when the real disk responds.
 //!
-//! Invariant: a proof is as old as the last question that the quorum disk has left without an answer. Whoever takes that disk when it is
-//! back counts leases from then on, and so what ran here is over before anything starts there. What nobody can know here is whether
-//! another machine sees a disk that this one does not: for that stands the operator's word.
+//! Invariant: a proof of ownership dates from the last probe that the quorum disk did not answer. A
+//! node that takes the disk after its return counts leases from then on, so groups stop here before
+//! they start there. This node cannot know whether another machine still sees the disk; the
+//! operator's confirmation covers that case.
 
 use crate::host::now;
 use crate::service::admin::{Ask, Problem};
@@ -22,23 +24,23 @@ use std::sync::mpsc::Sender;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// The exit code of what may work in a moment.
+/// Exit code for a temporary failure.
 const NOT_YET: u8 = 2;
 
-/// The bound on each command that makes what takes the place of the quorum disk: this machine's own disk may be busy.
+/// Timeout of each command that creates the substitute disk. The local disk may be busy.
 const MAKE_MAX: Duration = Duration::from_secs(10);
 
-/// What takes the place of the quorum disk.
+/// The file name of the substitute disk.
 const FILE: &str = "instead-of-the-disk";
 
-/// What is known of a quorum disk that does not answer.
+/// The state of probing an unresponsive quorum disk.
 #[derive(Debug, Default)]
 pub(super) struct Silence {
-    /// Nobody asks any more when this is gone.
+    /// Keeps the probe thread running until dropped.
     asking: Option<Arc<()>>,
-    /// Somebody waits for the first answer, or for none.
+    /// The request that waits for the result of the first probe.
     waits: Option<Ask>,
-    /// The quorum disk itself.
+    /// The real quorum disk.
     seat: Option<disk::Seat>,
 }
 
@@ -52,7 +54,7 @@ impl Silence {
     }
 }
 
-/// Whoever wants it.
+/// The body of the request.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Wish {
@@ -68,14 +70,14 @@ fn file(state: &Path) -> PathBuf {
     state.join(FILE)
 }
 
-/// Asks the disk over and over, until it answers.
+/// Probes the disk until it responds.
 fn ask(seat: &disk::Seat, wanted: &Weak<()>, letters: &Sender<Letter>) {
     let (every, bound) = (seat.times.defend_interval, seat.times.self_stop / 3);
     while wanted.strong_count() > 0 {
         let asked = now();
         let answers = disk::reach(seat, bound).is_ok();
         let took = now().saturating_since(asked);
-        // A host that stood still meanwhile has not listened.
+        // If this host stalled during the probe, the missing response proves nothing.
         let has_listened = took <= bound * 2;
         if (answers || has_listened) && letters.send(Letter::QuorumDisk { asked, answers }).is_err()
         {
@@ -89,7 +91,7 @@ fn ask(seat: &disk::Seat, wanted: &Weak<()>, letters: &Sender<Letter>) {
 }
 
 impl Service {
-    /// Somebody wants this machine to do without the quorum disk.
+    /// Handles a request to run without the quorum disk.
     pub(in crate::service::node) fn go_alone(&mut self, ask: Ask) {
         if self.seat.without_disk {
             return ask.reply.answer(BTreeMap::from([("changed", false)]));
@@ -137,7 +139,7 @@ impl Service {
             return refuse(what.to_owned(), next);
         }
         let times = &self.times;
-        // Whoever lives would have been heard by then.
+        // After this time, heartbeats from any live node would have arrived.
         let listened = at.saturating_since(self.started) >= times.discovery + times.missed() * 2;
         (!listened || self.disks.silence.waits.is_some()).then(|| {
             let what = "this machine still listens for the others";
@@ -145,7 +147,7 @@ impl Service {
         })
     }
 
-    /// Asks the quorum disk from now on whether it is there.
+    /// Starts probing the quorum disk.
     pub(in crate::service::node) fn ask_quorum_disk(&mut self) {
         let asking = Arc::new(());
         let seat = self.own_disk();
@@ -155,7 +157,7 @@ impl Service {
         std::thread::spawn(move || ask(&seat, &wanted, &letters));
     }
 
-    /// The quorum disk has answered, or has not.
+    /// Handles the result of a probe of the quorum disk.
     pub(in crate::service::node) fn quorum_disk_asked(&mut self, asked: Instant, answers: bool) {
         if answers {
             return self.quorum_disk_is_back();
@@ -193,7 +195,8 @@ impl Service {
         Ok(())
     }
 
-    /// Everything is as before: this machine contends for the disk like any other, and brings what has changed.
+    /// Returns to normal operation: this machine contends for the disk like any other, and brings
+    /// along the changes made in the meantime.
     fn quorum_disk_is_back(&mut self) {
         let silence = std::mem::take(&mut self.disks.silence);
         if let Some(ask) = silence.waits {

@@ -1,4 +1,4 @@
-//! How this host names a disk that it knows by its world-wide name.
+//! Resolves a disk's world-wide name to its name on this host.
 
 use crate::service::node::Service;
 use crate::service::{disk, files};
@@ -9,24 +9,24 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// The bound on a look at a disk that this node does not use yet.
+/// Timeout for probing a disk that this node does not use yet.
 const LOOK_MAX: Duration = Duration::from_secs(2);
 
-/// The file of [`DiskNames`], in the state folder.
+/// The file that stores [`DiskNames`], in the state directory.
 const FILE: &str = "disk-names.json";
 
-/// A longer file is none of ours.
+/// Maximum size of a valid file.
 const BYTES_MAX: u64 = 64 * 1024;
 
-/// The quorum disks that this host calls by other names than the cluster does, by their world-wide names.
+/// This host's names for quorum disks, where they differ from the cluster's, by world-wide name.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct DiskNames(pub BTreeMap<String, String>);
 
 impl DiskNames {
-    /// Those in this state folder; none when there is no such file.
+    /// Reads the names from this state directory. The result is empty if the file does not exist.
     ///
     /// # Errors
-    /// When the file cannot be read, or is not one of these.
+    /// When the file cannot be read or parsed.
     pub fn read(folder: &Path) -> io::Result<Self> {
         match files::read(&folder.join(FILE), BYTES_MAX)? {
             Some(bytes) => serde_json::from_slice(&bytes).map_err(io::Error::other),
@@ -34,10 +34,11 @@ impl DiskNames {
         }
     }
 
-    /// Keeps them in this state folder. A running service uses them at its next look for a disk.
+    /// Stores the names in this state directory. A running service uses them in its next search for
+    /// a disk.
     ///
     /// # Errors
-    /// When the file cannot be written; the one before is still there.
+    /// When the file cannot be written. The previous file is then unchanged.
     pub fn write(&self, folder: &Path) -> io::Result<()> {
         std::fs::create_dir_all(folder)?;
         let text = serde_json::to_vec_pretty(self).map_err(io::Error::other)?;
@@ -45,12 +46,12 @@ impl DiskNames {
     }
 }
 
-/// Looks for disks, on a thread that may wait.
+/// Searches for disks. Must be used on a thread that may block.
 #[derive(Clone, Debug)]
 pub(in crate::service::node) struct Finder {
     /// The disk that the seat names.
     seat: disk::Seat,
-    /// Its world-wide name, if that is known.
+    /// The world-wide name of that disk, if known.
     wwid: Option<String>,
 }
 
@@ -69,7 +70,7 @@ impl Finder {
         self.seat.clone()
     }
 
-    /// The disk at this place, by this name.
+    /// Returns the settings for opening the disk `place` under this name.
     pub(in crate::service::node) fn seat_at(&self, name: &str, place: &DiskPlace) -> disk::Seat {
         disk::Seat {
             disk: name.to_owned(),
@@ -78,12 +79,13 @@ impl Finder {
         }
     }
 
-    /// The first name that leads to that disk: one that was given on this host, the seat's, the cluster's, or udev's.
+    /// Returns the first name that resolves to the disk, trying this host's override, the seat's
+    /// name, the cluster's and udev's.
     pub(in crate::service::node) fn find(&self, place: &DiskPlace) -> Result<String, String> {
         self.find_by(place, |seat| disk::reach(seat, LOOK_MAX))
     }
 
-    /// Checks that a name leads to that disk, by its identity alone.
+    /// Checks that some name resolves to the disk, reading only its identity.
     pub(in crate::service::node) fn probe(&self, place: &DiskPlace) -> Result<(), String> {
         let found = self.find_by(place, |seat| disk::identify(seat, LOOK_MAX));
         found.map(drop)

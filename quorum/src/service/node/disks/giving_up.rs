@@ -1,7 +1,9 @@
-//! A majority of the quorum disks is lost for good: every node agrees before the cluster begins anew on another disk.
+//! Gives up the quorum disks after a majority of them is permanently lost. Every node must agree
+//! before the cluster starts again on another disk.
 //!
-//! The lost disks may come back. So each node that is on notes in a file that it takes none of them any more, and for a node that is
-//! off a person has to say so. The core's [`Custody`] decides how long the note binds.
+//! The lost disks may come back. Each running node therefore records in a marker file that it will
+//! not take any of them, and an operator must vouch for each node that is off. The core's
+//! [`Custody`] decides how long the marker is binding.
 
 use crate::host::now;
 use crate::service::admin::{Ask, Problem};
@@ -16,13 +18,15 @@ use quorum_core::tenancy::custody::{AGREEMENT_MAX, Custody};
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// The note, in the state folder. It holds the time of the last recovery before this one, and the cluster's id.
+/// The marker file, in the state directory. It holds the time of the previous recovery, and the
+/// cluster's id.
 const NOTE: &str = "disks-given-up";
 
-/// The exit code of what may work in a moment.
+/// Exit code for a temporary failure.
 const NOT_YET: u8 = 2;
 
-/// The note of this seat's cluster. One that cannot be read binds all the same, until the cluster has an owner.
+/// Reads the marker of this seat's cluster. An unreadable marker is binding too, until the cluster
+/// has an owner.
 pub(super) fn read_note(folder: &Path, seat: &Seat) -> Option<u64> {
     let note = files::read(&folder.join(NOTE), 256).transpose()?;
     let text = note.ok().and_then(|bytes| String::from_utf8(bytes).ok());
@@ -37,14 +41,14 @@ fn recovery_in(note: &str, own: &str) -> Option<u64> {
     }
 }
 
-/// What people should know of a node that has given its disks up.
+/// The problem that is reported while a node has given up its disks.
 pub(super) const TROUBLE: &str = "this machine has given the quorum disks up for `qctl cluster recover`, and waits for the node \
     that recovers. If that was abandoned, on every node: qctl cluster start --from-disk";
 
-/// What this node has asked of others.
+/// This node's pending queries for the other nodes' agreement.
 #[derive(Debug, Default)]
 pub(in crate::service::node) struct GivingUp {
-    /// Each node answers with its copy, and with why it does not agree.
+    /// Each node replies with its replica's position and, if it refuses, the reason.
     answers: Inquiries<(Position, Option<String>)>,
 }
 
@@ -61,10 +65,10 @@ impl GivingUp {
 }
 
 impl Service {
-    /// Somebody is about to recover the cluster on this node.
+    /// Handles the request that precedes a recovery of the cluster on this node.
     pub(in crate::service::node) fn give_up_disks(&mut self, ask: Ask, wish: GiveUpDisks) {
         if wish.ends && self.disks.custody.has_given_disks_up() {
-            // The recovery writes this node's copy anew.
+            // Stop the service, because the recovery rewrites this node's replica.
             self.asked_to_stop = true;
             return ask.reply.answer(GivenUp { copies: [].into() });
         }
@@ -85,14 +89,15 @@ impl Service {
         self.give_up_for(self.me, ticket, binds, recovered_ms);
     }
 
-    /// All other nodes but those that are said to be off, and are.
+    /// Returns all other nodes, except those that are declared to be off and are in fact
+    /// unreachable.
     fn nodes_to_ask(&self, without: &[String]) -> Result<Vec<NodeNumber>, Problem> {
         let refuse = |what: String, next: String| Err(Problem::new(code::REFUSED, what, next));
         if Custody::knows_an_owner(&self.node, clock()) {
             let what = "the cluster has an owner, so a majority of its quorum disks works";
             return refuse(what.into(), "qctl cluster disk replace OLD NEW".into());
         }
-        // A node that lives is heard by then, and disks that work are taken.
+        // Within this time, a live node's heartbeats arrive and working disks are taken.
         let listens = self.times.discovery + self.times.turn();
         let is_recent = |at| now().saturating_since(at) < listens;
         // A few missed heartbeats do not show that a node is off.
@@ -135,7 +140,7 @@ impl Service {
         Ok(asked)
     }
 
-    /// That node wants to know whether this one gives the disks up.
+    /// Handles a node's query whether this node gives up the disks.
     pub(in crate::service::node) fn give_up_for(
         &mut self,
         from: NodeNumber,
@@ -152,7 +157,8 @@ impl Service {
         }
     }
 
-    /// The note is durable before the answer leaves. This thread waits for that, since no owner gives leases anyway.
+    /// Agrees to give up the disks. The marker is durable before the reply is sent. Blocking this
+    /// thread is harmless, since there is no owner to grant leases.
     fn agree_to_give_up(&mut self, binds: bool, recovered_ms: u64) -> Result<(), String> {
         let has_owner = || "it knows an owner, so a majority of the quorum disks works".to_owned();
         if !binds {
@@ -170,7 +176,7 @@ impl Service {
         Ok(())
     }
 
-    /// A person has abandoned the recovery.
+    /// Handles an operator's decision to abandon the recovery.
     pub(in crate::service::node) fn abandon_recovery(&mut self) {
         self.disks.custody.abandon_recovery(&mut self.node, clock());
     }
@@ -233,7 +239,7 @@ mod tests {
     fn a_note_binds_its_own_cluster_and_a_damaged_one_binds_too() {
         assert_eq!(recovery_in("17 alpha", "alpha"), Some(17));
         assert_eq!(recovery_in("17 alpha", "beta"), None);
-        // Earlier programs wrote no cluster.
+        // Earlier versions did not write the cluster's id.
         assert_eq!(recovery_in("17", "alpha"), Some(17));
         assert_eq!(recovery_in("", "alpha"), Some(u64::MAX));
         assert_eq!(recovery_in("no number", "alpha"), Some(u64::MAX));

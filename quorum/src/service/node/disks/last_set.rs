@@ -6,13 +6,14 @@ use quorum_core::tenancy::custody::LastSet;
 use std::io;
 use std::path::Path;
 
-/// In the state folder.
+/// The file's name in the state directory.
 const FILE: &str = "disk-set";
 
-/// A longer file is none of ours.
+/// Maximum size of a valid file.
 const BYTES_MAX: u64 = 64 * 1024;
 
-/// The set of this seat's cluster. It only says where to look, so a file that cannot be read counts as none.
+/// Reads the set of this seat's cluster. The set is only a hint where to search, so an unreadable
+/// file is treated as missing.
 pub(super) fn read(folder: &Path, seat: &Seat) -> Option<LastSet> {
     let bytes = files::read(&folder.join(FILE), BYTES_MAX).ok()??;
     let (cluster, set): (&str, LastSet) = minicbor::decode(&bytes).ok()?;

@@ -1,18 +1,19 @@
-//! This node's quorum disks: carries out what the core's [`Custody`] decides, and reports what comes of it.
+//! This node's quorum disks: executes the decisions of the core's quorum disk manager
+//! ([`Custody`]), and reports the results.
 //!
-//! | file | what it does |
+//! | file | purpose |
 //! |---|---|
-//! | this one | passes on orders and news; keeps the seat at a disk that counts |
+//! | this one | forwards orders and updates; keeps the seat pointing at a voting disk |
 //! | `slots` | the threads of each disk |
-//! | `finder` | how this host names a disk |
-//! | `last_set` | remembers the set of disks outside of the database |
+//! | `finder` | resolves a disk's name on this host |
+//! | `last_set` | stores the set of disks outside the database |
 //! | `seat_writer` | writes the seat in the background |
-//! | `release` | gives every disk back when the cluster is destroyed |
-//! | `reports` | what the journal gets |
-//! | `set` | what `status`, `plan` and `cluster check` say of a set of disks |
-//! | `alone` | does without the disk, by an operator's word |
-//! | `giving_up` | has every node agree before a lost majority is given up |
-//! | `sight` | asks all members whether they see a disk |
+//! | `release` | releases every disk when the cluster is destroyed |
+//! | `reports` | events for the journal |
+//! | `set` | describes a set of disks for `status`, `plan` and `cluster check` |
+//! | `without_disk` | runs without the disk, on an operator's confirmation |
+//! | `giving_up` | gets every node's agreement before a lost majority is given up |
+//! | `visibility` | asks all members whether they see a disk |
 
 mod alone;
 mod finder;
@@ -51,14 +52,14 @@ use std::io;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
-/// The disks that this node has to do with.
+/// The quorum disks that this node uses.
 pub(super) struct Disks {
-    /// What decides.
+    /// The quorum disk manager, which makes all decisions.
     pub(super) custody: Custody,
     slots: BTreeMap<Slot, OpenSlot>,
-    /// The disk with which the service began. All others are reached in the same way.
+    /// The disk that the service started with. All other disks are accessed with the same settings.
     seat: disk::Seat,
-    /// The set of disks that is kept with the seat.
+    /// The set of disks that is stored with the seat.
     last_set: Option<LastSet>,
     seat_writer: SeatWriter,
     reports: Reports,
@@ -67,10 +68,10 @@ pub(super) struct Disks {
 }
 
 impl Disks {
-    /// Begins at this disk, which this seat names.
+    /// Starts with `own`, the disk that `seat` names.
     ///
     /// # Errors
-    /// When the OS has no thread to give.
+    /// When a thread cannot be spawned.
     pub(super) fn new(own: disk::Seat, seat: &Seat, letters: Sender<Letter>) -> io::Result<Self> {
         let last_set = last_set::read(&own.state_dir, seat);
         let start = Start {
@@ -100,7 +101,7 @@ impl Disks {
         Ok(disks)
     }
 
-    /// The same host, and another disk.
+    /// Returns this host's settings for opening another disk.
     fn seat_at(&self, name: &str, log_bytes: Option<(u64, u64)>) -> disk::Seat {
         disk::Seat {
             disk: name.to_owned(),
@@ -109,7 +110,7 @@ impl Disks {
         }
     }
 
-    /// The arbiters are fed at least this often.
+    /// Returns the longest allowed interval between two feeds of the arbiters.
     pub(super) fn feed_every(&self) -> Duration {
         self.seat.feed_every()
     }
@@ -120,7 +121,7 @@ impl Disks {
         held.filter_map(Ownership::last_round).max()
     }
 
-    /// What people should know of the quorum disk.
+    /// Returns the quorum disk problems to show to the operator.
     pub(super) fn troubles(&self) -> Vec<String> {
         let alone = self.silence.told();
         let waits = self.custody.has_given_disks_up();
@@ -136,11 +137,12 @@ impl Disks {
 }
 
 impl Service {
-    /// The next thing that the node wants of anything but its disks. Orders for those are carried out on the way.
+    /// Returns the node's next output that does not concern its disks, and executes any disk orders
+    /// before it.
     pub(super) fn next_output(&mut self) -> Option<node::Output> {
         loop {
             let output = self.disks.custody.poll_output().or_else(|| {
-                // Carrying out the last one may have called the node.
+                // Executing the previous output may have called into the node.
                 self.disks.custody.settle(&mut self.node, clock());
                 self.disks.custody.poll_output()
             });
@@ -162,7 +164,7 @@ impl Service {
                     one.claim(*claim, self.node.copy().database().clone());
                 }),
                 Output::Arbiter(slot, order) => {
-                    // The order may start an arbiter, whose first key needs the present marks.
+                    // The order may start an arbiter, whose first key needs the current marks.
                     let marks = self.node.key_marks(now());
                     self.at(slot, |one| {
                         one.contender.feed_with(marks);
@@ -182,7 +184,7 @@ impl Service {
                 Output::Voters(found) => self.keep_seat_in_set(&found),
                 Output::RemoveNote => self.remove_note(),
                 Output::Report(report) => self.report(report),
-                // What a later core may ask for is none of this program's.
+                // Ignore outputs that a later version of the core may add.
                 _ => {}
             }
         }
@@ -194,7 +196,7 @@ impl Service {
         }
     }
 
-    /// The disk that the seat names at present.
+    /// Returns the disk that the seat currently names.
     fn own_disk(&self) -> disk::Seat {
         self.disks.seat_at(&self.seat.disk, self.seat.log_bytes)
     }
@@ -211,7 +213,7 @@ impl Service {
         Ok(())
     }
 
-    /// A slot has news.
+    /// Handles an update from a slot.
     pub(super) fn disk_news(&mut self, slot: Slot, news: News, ownership: Option<Ownership>) {
         if let Some(one) = self.disks.slots.get_mut(&slot) {
             if let News::Log(_, LogNews::Opened { incarnation, .. }) = &news {
@@ -224,7 +226,8 @@ impl Service {
         self.disks.custody.hear(&mut self.node, clock(), slot, news);
     }
 
-    /// The node lives, so its disks are defended; and whatever that has proved is news.
+    /// Feeds the arbiters, so that they keep defending while the node is alive, and forwards new
+    /// proofs of ownership.
     pub(super) fn look_at_disk(&mut self) {
         if self.ending.is_none() && self.disks.seat_writer.take_retry() {
             self.write_seat();
@@ -247,7 +250,7 @@ impl Service {
         });
     }
 
-    /// A disk was looked for.
+    /// Handles the result of a search for a disk.
     pub(super) fn disk_found(
         &mut self,
         slot: Slot,
@@ -259,7 +262,7 @@ impl Service {
         self.disk_news(slot, News::Found(found), None);
     }
 
-    /// From now on the seat names this disk.
+    /// Makes the seat name this disk.
     fn sit_at(&mut self, slot: Slot, place: &DiskPlace) {
         if let Some(one) = self.disks.slots.get(&slot) {
             self.seat.disk.clone_from(&one.name);
@@ -273,7 +276,8 @@ impl Service {
         self.report_use(place);
     }
 
-    /// A machine that loses its copy of the database has only its seat to find the cluster by. So that names a disk that counts.
+    /// Keeps the seat pointing at a voting disk, because a machine that loses its replica can find
+    /// the cluster only through its seat.
     fn keep_seat_in_set(&mut self, found: &[(Slot, DiskPlace)]) {
         let copy = self.node.copy().database();
         if let Some(set) = LastSet::after(self.disks.last_set.as_ref(), copy) {

@@ -1,4 +1,4 @@
-//! Releases every quorum disk for good, when the cluster is destroyed.
+//! Releases every quorum disk permanently when the cluster is destroyed.
 
 use super::Disks;
 use quorum_core::tenancy::custody::{ArbiterOrder, LogJob, Slot};
@@ -15,7 +15,7 @@ impl Disks {
         held.map(|(slot, _)| *slot).collect()
     }
 
-    /// Whether every arbiter has ended.
+    /// Returns whether every arbiter has exited.
     pub(in crate::service::node) fn are_idle(&self) -> bool {
         self.slots.values().all(|one| one.contender.lun().is_none())
     }

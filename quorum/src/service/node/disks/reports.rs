@@ -1,4 +1,4 @@
-//! What the journal and `status` get of what the custody reports.
+//! Turns the quorum disk manager's reports into journal events and problems for `status`.
 
 use crate::host::now;
 use crate::service::node::repeated::Repeated;
@@ -7,16 +7,16 @@ use quorum_core::arbitration::{Event, KeyParts, NodeNumber};
 use quorum_core::tenancy::custody::Report;
 use quorum_core::views::DiskPlace;
 
-/// What has been reported, so that it is not reported with every try.
+/// What has already been reported, so that retries do not report it again.
 #[derive(Debug, Default)]
 pub(super) struct Reports {
-    /// Why it cannot contend for the quorum disk.
+    /// Why this node cannot contend for the quorum disk.
     no_disk: Repeated,
-    /// Why the disk that counts is not found.
+    /// Why the current quorum disk cannot be found.
     unseen: Option<String>,
-    /// Why the cluster cannot go to the disk that is wanted.
+    /// Why the cluster cannot move to the requested disk.
     next_fails: String,
-    /// The node that this one is taking the disk from, if that has not given it away.
+    /// The node from which this node is taking the disk, unless it has handed the disk over.
     victim: Option<NodeNumber>,
 }
 
@@ -27,7 +27,7 @@ impl Reports {
 }
 
 impl Service {
-    /// What keeps this node from the quorum disk, or from its services.
+    /// Returns the problems that keep this node from using the quorum disk or running its groups.
     pub(in crate::service::node) fn troubles(&self) -> Vec<String> {
         let mut troubles = self.disks.troubles();
         if self.node.waits_for_link() {
@@ -99,7 +99,8 @@ impl Service {
         self.journal.tell(telling::quorum_disk(text));
     }
 
-    /// Names the node that this one has taken the disk from, too, if that had not given it away.
+    /// Logs an arbitration event. After a takeover without a hand-over, also logs that the previous
+    /// owner was fenced.
     fn report_event(&mut self, event: &Event) {
         let victim = &mut self.disks.reports.victim;
         if let Event::Taking {

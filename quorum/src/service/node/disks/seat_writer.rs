@@ -1,6 +1,6 @@
 //! Writes the seat and the last set of disks in the background, and reports failures.
 //!
-//! The deciding thread must not wait for the state folder. A failed write is repeated, because the
+//! The node's thread must not block on the state directory. A failed write is retried, because the
 //! change that caused it happens only once, and a stale seat can name a disk that is gone.
 
 use super::super::Seat;
@@ -18,7 +18,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct SeatWriter {
-    /// The number of the last write that was ordered.
+    /// The sequence number of the last requested write.
     ordered: u64,
     /// The number of the last write that began. A write holds this lock until it ends.
     begun: Arc<Mutex<u64>>,
@@ -32,7 +32,7 @@ struct Failure {
 }
 
 impl SeatWriter {
-    /// Starts a write. A later one wins, however slow the folder is.
+    /// Starts a write. The latest write wins, however slow the file system is.
     pub(super) fn write(&mut self, folder: PathBuf, seat: Seat, set: Option<LastSet>) {
         self.ordered += 1;
         let (number, begun) = (self.ordered, Arc::clone(&self.begun));
@@ -54,7 +54,7 @@ impl SeatWriter {
         }
     }
 
-    /// Whether the last write failed and must be ordered again now. True once for each failure.
+    /// Returns whether a failed write is due to be retried. Returns `true` once for each failure.
     pub(super) fn take_retry(&self) -> bool {
         let mut failure = lock(&self.failure);
         let due = |failure: &mut Failure| failure.retry_at.take_if(|at| *at <= now());

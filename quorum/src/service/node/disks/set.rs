@@ -1,10 +1,11 @@
-//! What `status`, `plan` and `cluster check` say of a set of quorum disks.
+//! Describes a set of quorum disks for `status`, `plan` and `cluster check`.
 
 use crate::service::node::{self as documents, Plan, Seat, SetDisk};
 use quorum_core::placement::Votes;
 use quorum_core::views::{Cluster, DiskPlace, DiskSet};
 
-/// The first digits of a world-wide name of type 6 name the maker and, with most makers, the array.
+/// Number of leading digits of a type 6 world-wide name that identify the vendor and, for most
+/// vendors, the array.
 const ARRAY_DIGITS: usize = 20;
 
 /// The world-wide name of the disk that this seat names.
@@ -40,7 +41,8 @@ pub(in crate::service::node) fn document(set: &DiskSet) -> documents::DiskSet {
     }
 }
 
-/// The same while there is no owner to keep the record current: only a failed probe says anything.
+/// Like `document`, for when no owner keeps the record current. A disk's state is then known only
+/// if its probe has failed.
 pub(in crate::service::node) fn document_without_owner(
     set: &DiskSet,
     votes: &Votes,
@@ -59,7 +61,8 @@ pub(in crate::service::node) fn document_without_owner(
     document
 }
 
-/// A disk that is lost stops nothing, and needs a person all the same.
+/// Returns a problem for each unresponsive disk. Such a disk stops nothing, but still needs an
+/// operator's attention.
 pub(in crate::service::node) fn problems(set: &DiskSet) -> Vec<String> {
     let silent = set.all().into_iter().filter(|one| !set.responds(&one.wwid));
     let problem = |place: &DiskPlace| {
@@ -75,7 +78,7 @@ pub(in crate::service::node) fn problems(set: &DiskSet) -> Vec<String> {
     silent.map(problem).collect()
 }
 
-/// What the loss of one more disk does, if it leaves a majority.
+/// Returns the effect of losing one more disk, if a majority would remain.
 pub(in crate::service::node) fn next_loss(set: &DiskSet) -> Option<Plan> {
     let (all, needed) = (set.present.len(), set.needed());
     let well = set.present.iter().filter(|one| set.responds(&one.wwid));
@@ -89,7 +92,7 @@ pub(in crate::service::node) fn next_loss(set: &DiskSet) -> Option<Plan> {
     })
 }
 
-/// What a disk fails with: the host that serves it, or its array.
+/// Returns a disk's failure domain: the host that serves it, or its array.
 fn home(place: &DiskPlace) -> Option<String> {
     if let Some(rest) = place.name.strip_prefix("iscsi://") {
         let portal = rest.split(['/', ',']).next()?;
@@ -106,7 +109,8 @@ fn home(place: &DiskPlace) -> Option<String> {
     array.map(|array| format!("one array, by their world-wide names (naa.{array}…)"))
 }
 
-/// A sentence for each host or array whose loss takes more than one of these disks.
+/// Returns a message for each host or array whose failure would take out more than one of these
+/// disks.
 pub(in crate::service::node) fn sharing(disks: &[DiskPlace]) -> Vec<String> {
     let mut homes: std::collections::BTreeMap<String, Vec<&str>> = [].into();
     for place in disks {

@@ -1,4 +1,4 @@
-//! Every member has to see a disk before it may become the quorum disk.
+//! Checks that every member sees a disk before it may become a quorum disk.
 
 use crate::service::admin::{Ask, Problem};
 use crate::service::node::inquiries::Inquiries;
@@ -10,14 +10,14 @@ use quorum_core::views::{DiskPlace, DiskSet};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A disk that hangs takes each name of it some seconds.
+/// Timeout for the nodes' replies. A hung disk costs a few seconds for each of its names.
 const ANSWER_MAX: Duration = Duration::from_secs(8);
 
-/// Each node tells why it does not see the disk.
+/// Pending queries. A node that does not see the disk replies with the reason.
 pub(in crate::service::node) type Sights = Inquiries<Option<String>>;
 
 impl Service {
-    /// Somebody asks who sees this disk.
+    /// Handles a request to check which nodes see a disk.
     pub(in crate::service::node) fn who_sees(&mut self, ask: Ask) {
         let text = |name: &str| ask.query.get(name).cloned();
         let number = |name: &str| ask.query.get(name).and_then(|text| text.parse().ok());
@@ -34,21 +34,23 @@ impl Service {
         let disk = place.clone();
         let question = Message::See { ticket, disk };
         self.send_or_keep(&members, &question);
-        // A look at a real disk may be slow, and two must not overlap. The test of the version comes before it.
+        // Repeat only the version test, which comes first. Probing a real disk may be slow, and two
+        // probes must not overlap.
         if place.wwid == DiskSet::NO_SINGLE_DISK {
             self.sights.repeat(ticket, question);
         }
         self.look_for_disk(self.me, ticket, place);
     }
 
-    /// A node wants to know whether this one sees the disk.
+    /// Handles a node's query whether this node sees the disk.
     pub(in crate::service::node) fn look_for_disk(
         &self,
         from: NodeNumber,
         ticket: u64,
         place: DiskPlace,
     ) {
-        // An earlier version looks for a disk of that name, and so shows that it knows no sets.
+        // An earlier version searches for a disk of this name, which reveals that it does not
+        // support sets.
         let is_a_test = place.wwid == DiskSet::NO_SINGLE_DISK;
         let (finder, letters) = (self.finder(), self.letters.clone());
         std::thread::spawn(move || {
@@ -57,7 +59,7 @@ impl Service {
         });
     }
 
-    /// This node has looked.
+    /// Delivers this node's result to the requester.
     pub(in crate::service::node) fn disk_seen(
         &mut self,
         for_whom: NodeNumber,
@@ -71,12 +73,12 @@ impl Service {
         }
     }
 
-    /// Tells who does not see the disk, and why.
+    /// Replies to each completed query with the nodes that do not see the disk, and why.
     pub(in crate::service::node) fn finish_sights(&mut self) {
         if self.sights.is_empty() {
             return;
         }
-        // Who is off by now finds the disk when it comes back.
+        // A node that has gone offline meanwhile finds the disk when it returns.
         let mut present = self.members();
         present.insert(self.me);
         self.sights.wait_only_for(&present);

@@ -9,20 +9,20 @@ use quorum_core::tenancy::custody::{LogClaim, News, Slot};
 use std::io;
 use std::sync::mpsc::Sender;
 
-/// A disk that was found.
+/// A quorum disk that has been found, with its threads.
 pub(super) struct OpenSlot {
-    /// How this host names it.
+    /// The disk's name on this host.
     pub(super) name: String,
     pub(super) contender: Contender,
     pub(super) writer: Writer,
-    /// The right of the last hold of which the custody has heard.
+    /// The ownership from the last hold that was reported to the quorum disk manager.
     pub(super) ownership: Option<Ownership>,
-    /// The last clean round of which it has heard.
+    /// The last clean round that was reported to the quorum disk manager.
     proof: Instant,
 }
 
 impl OpenSlot {
-    /// Starts its threads. With a world-wide name, no other disk is taken for it.
+    /// Starts the slot's threads. If `wwid` is given, any other disk is rejected.
     pub(super) fn start(
         slot: Slot,
         seat: disk::Seat,
@@ -43,14 +43,16 @@ impl OpenSlot {
         })
     }
 
-    /// Nothing comes of it when the hold has just ended; the custody is about to hear of that.
+    /// Claims the log. Has no effect if the hold has just ended, which the quorum disk manager is
+    /// about to learn.
     pub(super) fn claim(&self, claim: LogClaim, copy: Database) {
         if let (Some(lun), Some(ownership)) = (self.contender.lun(), &self.ownership) {
             self.writer.claim_on(claim, lun, ownership.clone(), copy);
         }
     }
 
-    /// The last clean round, if that is news. Rounds wake nobody, so they are looked for.
+    /// Returns the time of the last clean round, if it is new. Rounds cause no wake-up, so they
+    /// must be polled.
     pub(super) fn new_proof(&mut self) -> Option<Instant> {
         let round = self.ownership.as_ref()?.last_proof();
         (std::mem::replace(&mut self.proof, round) < round).then_some(round)

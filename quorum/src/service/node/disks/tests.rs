@@ -1,4 +1,5 @@
-//! What a node hears late of its disk. The tests take the place of the service's thread, which a busy host lets wait.
+//! Tests of disk updates that reach the node late. Each test stands in for the service's thread,
+//! which a busy host can delay.
 
 use crate::host::now;
 use crate::service::disk;
@@ -15,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
-/// Nothing here takes a tenth of it on an idle host.
+/// Timeout of each wait. On an idle host, nothing here takes a tenth of it.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 fn folder(name: &str) -> PathBuf {
@@ -99,7 +100,7 @@ fn turn(service: &mut Service, take: impl FnOnce(&mut Service, Letter)) {
     service.carry_out();
 }
 
-/// Does this node begin another epoch than the present one?
+/// Runs the service, and returns whether it begins a new epoch.
 fn gives_orders(service: &mut Service) -> bool {
     let began = Instant::now();
     let epoch = |service: &Service| service.node.copy().position().epoch;
@@ -136,7 +137,7 @@ fn a_disk_that_is_lost_while_its_log_is_opened_is_won_again() {
         // A node that has just booted claims the log as soon as it holds the disk.
         disk(&service).ownership.is_some()
     });
-    // When the log is open nobody feeds the arbiter any more, and it gives the disk up.
+    // Once the log is open, stop feeding the arbiter, so that it gives up the disk.
     let (mut of_log, mut others) = (Vec::new(), Vec::new());
     wait(|| {
         if of_log.is_empty() {
@@ -151,7 +152,7 @@ fn a_disk_that_is_lost_while_its_log_is_opened_is_won_again() {
         let is_end = |letter: &Letter| matches!(letter, Letter::Disk(_, news, _) if matches!(**news, News::Ended(_)));
         others.iter().any(is_end)
     });
-    // The thread that has opened it was late to tell.
+    // Deliver the log's events last, as if the thread that opened it had been delayed.
     for letter in others.into_iter().chain(of_log) {
         service.take(letter);
     }
@@ -165,11 +166,12 @@ fn a_node_that_hears_at_once_that_its_disk_was_lost_and_won_again_gives_orders()
     let folder = folder("late");
     let mut service = service(&folder);
     assert!(gives_orders(&mut service));
-    // Nobody feeds the arbiter.
+    // The arbiter is not fed, so it loses the disk.
     wait(|| !has_disk(&service));
-    // As a write does that the disk has not answered.
+    // Close the log, as an unanswered write would.
     disk(&service).writer.perform(LogJob::Close);
-    // The arbiter takes the disk again, and the node hears of both when its lease is over.
+    // The arbiter takes the disk again, and the node learns of both events only after its lease has
+    // expired.
     wait(|| {
         disk(&service).contender.feed(false);
         has_disk(&service) && !service.node.lease().acts(now())
@@ -185,7 +187,8 @@ fn a_seat_that_could_not_be_written_is_reported_and_written_later() {
     let mut service = service(&folder);
     let state = service.state.clone();
     let is_reported = |service: &Service| service.disks.seat_writer.trouble().is_some();
-    // Unlike missing permissions, a file in the place of the folder stops root too.
+    // Unlike missing permissions, a file in place of the directory makes the write fail for root
+    // too.
     service.state = folder.join("file");
     std::fs::write(&service.state, "").unwrap();
     service.seat.wwid = Some("another disk".into());

@@ -1,16 +1,18 @@
-//! Whether the kernel still reaches a disk that it shows. Nothing is read from the disk: that could take for ever.
+//! Checks whether the kernel can still reach a disk that it lists. The disk is not read, because a
+//! read could block forever.
 
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-/// What the kernel calls a disk that does not respond any more. It says "blocked" while it still hopes.
+/// The kernel's states for a disk that no longer responds. While recovery is still possible, the
+/// state is "blocked".
 const LOST: [&str; 2] = ["offline", "transport-offline"];
 
-/// A disk can stand on others, such as the paths of a multipath device, and those on others again.
+/// Maximum depth of stacked devices, such as a multipath device on top of its paths.
 const DEPTH_MAX: usize = 8;
 
-/// Has the kernel given this disk up?
+/// Returns whether the kernel has given up on this disk.
 pub(super) fn is_lost(disk: &Path) -> bool {
     let Ok(found) = fs::metadata(disk) else {
         return false;
@@ -23,9 +25,10 @@ pub(super) fn is_lost(disk: &Path) -> bool {
     fs::canonicalize(device).is_ok_and(|device| is_given_up(&device, DEPTH_MAX))
 }
 
-/// The same by its folder in sysfs. What stands on several disks is lost with the last of them.
+/// Like `is_lost`, for a directory in sysfs. A stacked device is lost once all devices below it
+/// are.
 fn is_given_up(device: &Path, depth: usize) -> bool {
-    // A partition is a folder within that of its disk.
+    // A partition is a subdirectory of its disk's directory.
     let folders = [Some(device), device.parent()].into_iter().flatten();
     let mut states = folders.map(|folder| fs::read_to_string(folder.join("device/state")));
     if let Some(state) = states.find_map(Result::ok) {

@@ -1,4 +1,5 @@
-//! Files that appear or go where a resource looks for something: a disk's name, a unit of systemd, an agent, a program.
+//! Watches for changes to the files that resources need: disk names, systemd units, agents and
+//! programs.
 
 use super::FILESYSTEM;
 use crate::kinds::Place;
@@ -11,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-/// Where systemd looks for units that people and packages install.
+/// Where systemd searches for units that administrators and packages install.
 const UNITS: [&str; 4] = [
     "/etc/systemd/system",
     "/usr/local/lib/systemd/system",
@@ -27,25 +28,26 @@ const LIBVIRT: [&str; 4] = [
     "/etc/libvirt/qemu/autostart",
 ];
 
-/// Where agents are, in a folder for each provider.
+/// The directory of OCF agents, with a subdirectory for each provider.
 const AGENTS: &str = "/usr/lib/ocf/resource.d";
 
 /// Where agents and types look for the programs that they need.
 const PROGRAMS: [&str; 4] = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin"];
 
-/// One change comes as several, such as a package that is being installed. They are told together.
+/// Delay that coalesces a burst of events, such as those of a package installation.
 const TOGETHER: Duration = Duration::from_millis(50);
 
-/// Hears of them.
+/// Watches directories with inotify.
 pub(super) struct Files {
     inotify: Arc<Inotify>,
     has_ended: Arc<AtomicBool>,
-    /// Nothing comes of this one before it is taken away.
+    /// A watch that produces no event until it is removed, which wakes the thread.
     last: WatchDescriptor,
 }
 
 impl Files {
-    /// `tell` is called after each change where [`Self::look_for`] looks, until it says no.
+    /// Starts the thread. `notify` is called after each change in a directory added by
+    /// [`Self::add_watches`], until it returns `false`.
     pub(super) fn watch(tell: impl Fn() -> bool + Send + 'static) -> io::Result<Self> {
         let inotify = Arc::new(Inotify::init(InitFlags::IN_CLOEXEC)?);
         let last = inotify.add_watch("/", AddWatchFlags::IN_DELETE_SELF)?;
@@ -64,7 +66,7 @@ impl Files {
         })
     }
 
-    /// Looks from now on where these would find what they need.
+    /// Starts watching the directories in which these resources find their prerequisites.
     pub(super) fn look_for<'a>(&self, places: impl Iterator<Item = &'a Place>) {
         let folders: BTreeSet<PathBuf> = places.flat_map(Self::folders_of).collect();
         let there = folders.iter().filter_map(|folder| nearest(folder));
@@ -78,12 +80,13 @@ impl Files {
             // Something is written to /dev/null all the time.
             let is_written = !folder.starts_with("/dev");
             let changes = if is_written { names | contents } else { names };
-            // What cannot be watched is looked at now and then. To watch a folder again changes nothing.
+            // Periodic checks cover a directory that cannot be watched. Watching a directory twice
+            // is harmless.
             let _unwatched = self.inotify.add_watch(folder, changes);
         }
     }
 
-    /// The folders in which a resource looks for what it needs.
+    /// Returns the directories in which a resource finds its prerequisites.
     pub(super) fn folders_of(place: &Place) -> Vec<PathBuf> {
         let folder = |parameter: &str| {
             let path = place.parameters.get(parameter)?.split(' ').next()?;
@@ -111,7 +114,7 @@ impl Drop for Files {
     }
 }
 
-/// The folder, or the nearest one above it that is there.
+/// Returns the directory, or its nearest existing ancestor.
 fn nearest(folder: &Path) -> Option<&Path> {
     folder.ancestors().find(|folder| folder.is_dir())
 }

@@ -1,4 +1,5 @@
-//! The thread that looks: one resource after the other, so that nothing urgent waits for a slow one.
+//! The checker thread. It schedules one resource at a time, so that urgent checks do not queue
+//! behind slow ones.
 
 use super::{ADDRESS, FILESYSTEM, Files, Look, Part, disk, parts};
 use crate::host::now;
@@ -9,28 +10,29 @@ use std::path::Path;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-/// From one look at everything to the next, if nothing changes.
+/// Interval between full checks while nothing changes.
 const AGAIN: Duration = Duration::from_mins(1);
 
-/// A package that is being replaced takes its files away and brings them back. What was fine is looked at when that is over.
+/// Delay before healthy resources are rechecked after a file change. A package upgrade removes its
+/// files and restores them within this time.
 const REPLACED_WITHIN: Duration = Duration::from_secs(2);
 
-/// However much changes on this host, the looks take no larger part of one processor than this.
+/// Checks use at most one Nth of a processor, however much changes on the host.
 const PART_OF_TIME: u32 = 5;
 
-/// A resource by its group's name and its own.
+/// Identifies a resource by group name and resource name.
 type Name = (String, String);
 
-/// What is known of a resource.
+/// A resource and the result of its last check.
 struct Seen {
     part: Part,
-    /// It has been looked at.
+    /// Whether the resource has been checked.
     is_known: bool,
     missing: Option<String>,
 }
 
 impl Part {
-    /// Is all that it needs on this node?
+    /// Checks that this node has all of the resource's prerequisites.
     pub(super) fn fits(&self) -> Outcome {
         let mut kind = open(self.place.clone())?;
         if self.is_brought {
@@ -44,7 +46,7 @@ impl Part {
         }
     }
 
-    /// Does the kernel alone know whether it can run?
+    /// Returns whether the check needs only the kernel.
     fn is_quick(&self) -> bool {
         [ADDRESS, FILESYSTEM].contains(&self.place.kind.as_str())
     }
@@ -52,20 +54,20 @@ impl Part {
 
 pub(super) struct Looker {
     parts: BTreeMap<Name, Seen>,
-    /// What is to be looked at now: the quick ones, and the others.
+    /// The resources whose check is due, split into quick and slow ones.
     quick: BTreeSet<Name>,
     slow: BTreeSet<Name>,
     all_at: Instant,
     missing_at: Instant,
     missing_again: Duration,
-    /// Some files have changed, and what needs them is looked at then.
+    /// When to check the resources that depend on files, after some files have changed.
     files_at: Option<Instant>,
     networks_changed: bool,
-    /// When the last look at the addresses began, if it still lasts, and when the next one may: a thousand groups that start change
-    /// the networks a thousand times.
+    /// When the running check of the addresses began, if there is one, and when the next may begin.
+    /// Starting a thousand groups changes the networks a thousand times.
     networks_began: Option<Instant>,
     networks_rest_until: Instant,
-    /// No second look at a slow one comes before.
+    /// The earliest time at which a slow resource may be rechecked.
     rests_until: Instant,
     told: BTreeMap<String, String>,
     files: Option<Files>,
@@ -109,7 +111,7 @@ impl Looker {
         }
     }
 
-    /// Until the next look, if nothing is heard before.
+    /// Returns the time until the next check is due, unless an event arrives first.
     fn patience(&self) -> Duration {
         if !self.quick.is_empty() {
             return Duration::ZERO;
@@ -127,7 +129,7 @@ impl Looker {
         next.map_or(AGAIN, |next| next.saturating_since(now()))
     }
 
-    /// When this slow one may be looked at.
+    /// Returns the earliest time at which this slow resource may be checked.
     fn may_begin(&self, name: &Name) -> Instant {
         let is_known = self.parts.get(name).is_some_and(|seen| seen.is_known);
         if is_known {
@@ -144,7 +146,7 @@ impl Looker {
             Look::Files => {
                 self.look_at(|seen| seen.missing.is_some() || seen.part.place.kind == FILESYSTEM);
                 self.files_at.get_or_insert(now() + REPLACED_WITHIN);
-                // A folder may have come that was missing itself.
+                // A directory that was missing may have been created.
                 self.watch_files();
             }
             Look::Failed(group) => self.look_at(|seen| seen.part.place.group == *group),
@@ -172,7 +174,8 @@ impl Looker {
         }
     }
 
-    /// These resources may have to run here from now on. What is known of one stays so if it is as before.
+    /// Replaces the set of resources that may have to run here. Unchanged resources keep their
+    /// results.
     fn know(&mut self, parts: Vec<Part>) {
         let mut before = std::mem::take(&mut self.parts);
         for part in parts {
@@ -215,7 +218,7 @@ impl Looker {
             return;
         };
         self.slow.remove(&name);
-        // It may be a resource no more.
+        // The resource may have been removed.
         if let Some(seen) = self.parts.get_mut(&name) {
             seen.missing = seen.part.fits().err().map(|why| why.0);
             seen.is_known = true;
@@ -238,7 +241,7 @@ impl Looker {
     }
 }
 
-/// When the next look may begin, after one that began then and is over.
+/// Returns when the next check may begin, after one that started at `began` and has just finished.
 fn after_rest(began: Instant) -> Instant {
     let now = now();
     now + now.saturating_since(began) * (PART_OF_TIME - 1)

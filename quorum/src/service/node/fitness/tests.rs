@@ -13,10 +13,11 @@ use std::process::Command;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-/// Only a machine that stands still needs longer. Everything is looked at once a minute anyway.
+/// Timeout that only a stalled machine exceeds. A full check runs once a minute anyway.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// No regular look comes within a test, so only a report of the kernel can make a node fit.
+/// An interval longer than any test, so that no periodic check runs and only a kernel event can
+/// make a node fit.
 const NEVER: Duration = Duration::from_hours(1);
 
 fn views(entries: &[(&str, Value)]) -> Views {
@@ -30,7 +31,7 @@ fn needs(names: &[&str]) -> Value {
     names.collect::<Vec<_>>().into()
 }
 
-/// A logical volume is on the node that has activated it, and on no other one.
+/// A logical volume exists only on the node that has activated it.
 #[test]
 fn a_disk_that_the_group_itself_activates_is_expected_on_no_other_node() {
     let disk = "groups/db/resources/disk/parameters";
@@ -82,7 +83,7 @@ fn a_file_that_appears_is_reported_by_the_kernel() {
         parameters: [("command".into(), program.display().to_string())].into(),
         ..Place::default()
     };
-    // Its folder is not there yet.
+    // The program's directory does not exist yet.
     files.look_for([&place].into_iter());
     create_dir(folder.join("later")).unwrap();
     told.recv_timeout(PATIENCE).unwrap();
@@ -95,7 +96,7 @@ fn a_file_that_appears_is_reported_by_the_kernel() {
 
 #[test]
 fn a_node_is_fit_again_when_its_link_is_back() {
-    // The namespace is that of this thread, and of those that it starts.
+    // The namespace applies only to this thread and the threads that it starts.
     let test = std::thread::spawn(|| {
         unshare(CloneFlags::CLONE_NEWNET)?;
         let ip = |args: &str| {
@@ -151,7 +152,7 @@ fn a_node_is_fit_as_soon_as_what_was_missing_is_there() {
     fitness.know("alpha", "a", &groups);
     let unfit = told.recv_timeout(PATIENCE).unwrap();
     assert!(unfit["web"].starts_with("site: "), "{unfit:?}");
-    // It says that it knows no such action, and takes any parameter then.
+    // The script reports that it does not know the action, so any parameter is accepted.
     let ready = folder.join("ready");
     test_support::write_script(&ready, "#!/bin/sh\nexit 3\n");
     std::fs::rename(ready, program).unwrap();

@@ -1,6 +1,7 @@
-//! The extended attributes of a file that travel with it: those of its users, and its POSIX ACLs.
+//! The extended attributes that are replicated with a file: user attributes and POSIX ACLs.
 //!
-//! What a security module or the kernel has put there belongs to the machine, and stays.
+//! Attributes set by a security module or the kernel are specific to the machine, and are not
+//! replicated.
 
 use minicbor::{Decode, Encode};
 use rustix::fs::{
@@ -9,10 +10,9 @@ use rustix::fs::{
 use rustix::io::Errno;
 use std::path::Path;
 
-/// The kernel keeps no longer list of names, and no longer value.
+/// The kernel's size limit for the list of names, and for a value.
 const BYTES_MAX: usize = 64 * 1024;
 
-/// One attribute.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
 pub(super) struct Attribute {
     #[n(0)]
@@ -32,11 +32,12 @@ fn travels(name: &str) -> bool {
         || ["system.posix_acl_access", "system.posix_acl_default"].contains(&name)
 }
 
-/// Those of this file, in the order of their names. A file system without attributes has none.
+/// Returns the file's replicated attributes, sorted by name. The list is empty if the file system
+/// does not support attributes.
 pub(super) fn attributes_of(path: &Path) -> Result<Vec<Attribute>, String> {
     let mut found = Vec::new();
     for name in names(path)? {
-        // It may have gone since.
+        // The attribute may have been removed since it was listed.
         if let Some(value) = value(path, &name)? {
             found.push(Attribute { name, value });
         }
@@ -45,7 +46,8 @@ pub(super) fn attributes_of(path: &Path) -> Result<Vec<Attribute>, String> {
     Ok(found)
 }
 
-/// The file has these, and no others that travel: it may have got some from the folder that it is in.
+/// Sets these attributes and removes all other replicated ones, which the file may have inherited
+/// from its directory.
 pub(super) fn set_attributes(path: &Path, attributes: &[Attribute]) -> Result<(), String> {
     let told = |why: Errno| format!("its attributes cannot be set: {why}");
     for name in names(path)? {
@@ -67,7 +69,7 @@ fn names(path: &Path) -> Result<Vec<String>, String> {
         list => list.map_err(told)?,
     };
     let names = list.split(|byte| *byte == 0).map(String::from_utf8_lossy);
-    // What is no text here would be another name there.
+    // Skip names that are not UTF-8, because they would arrive altered on other nodes.
     let names = names.filter(|name| travels(name) && !name.contains(char::REPLACEMENT_CHARACTER));
     Ok(names.map(|name| name.into_owned()).collect())
 }
@@ -85,7 +87,8 @@ fn value(path: &Path, name: &str) -> Result<Option<Vec<u8>>, String> {
     }
 }
 
-/// Asks how long it is first: nearly every file has nothing. What has grown meanwhile is read with the longest buffer.
+/// Reads a value of unknown length. The length is queried first, because it is zero for nearly
+/// every file. A value that has grown meanwhile is read again with the largest buffer.
 fn whole(
     length: impl Fn() -> Result<usize, Errno>,
     read: impl Fn(&mut [u8]) -> Result<usize, Errno>,

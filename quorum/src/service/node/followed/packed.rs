@@ -1,4 +1,5 @@
-//! Files and folders as one piece of bytes, with owner, mode and attributes, and back.
+//! Packs files and directories into one byte string, with owner, mode and attributes, and restores
+//! them.
 
 use super::attributes::{Attribute, attributes_of, set_attributes};
 use crate::service::files::{self, beside, read, set_aside};
@@ -10,16 +11,16 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Component, Path, PathBuf};
 
-/// So many files and folders at most.
+/// Maximum number of files and directories.
 const ENTRIES_MAX: usize = 1000;
 
-/// One file, folder or link.
+/// One file, directory or symbolic link.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 struct Entry {
-    /// The path that people have named.
+    /// The path that the operator configured.
     #[n(0)]
     root: String,
-    /// Where it is below that; empty for that itself.
+    /// The path relative to `root`; empty for `root` itself.
     #[n(1)]
     below: String,
     #[n(2)]
@@ -30,7 +31,8 @@ struct Entry {
     uid: u32,
     #[n(5)]
     gid: u32,
-    /// None instead of an empty list: such an entry has the bytes that it had before there were attributes.
+    /// `None` instead of an empty list, so that such an entry is encoded as it was before
+    /// attributes were supported.
     #[n(6)]
     attributes: Option<Vec<Attribute>>,
 }
@@ -45,7 +47,7 @@ enum What {
     Link(#[n(0)] String),
 }
 
-/// What is at these paths now. Equal files give equal bytes.
+/// Packs the current contents of these paths. Equal files give equal bytes.
 pub(super) fn pack(paths: &[String]) -> Result<Vec<u8>, String> {
     let mut entries = Vec::new();
     let mut bytes = 0;
@@ -95,7 +97,7 @@ fn pack_below(
         let most = FILES_BYTES_MAX as u64;
         What::File(read(&path, most).map_err(told)?.unwrap_or_default())
     } else {
-        // Sockets and the like are made by whoever needs them.
+        // Skip sockets and other special files; the programs that need them create them.
         return Ok(());
     };
     if entries.len() == ENTRIES_MAX {
@@ -134,7 +136,7 @@ fn pack_below(
     Ok(())
 }
 
-/// A path and nothing behind it is that path, without a slash at its end.
+/// Joins two paths, without adding a trailing slash if `below` is empty.
 fn join(root: &Path, below: &Path) -> PathBuf {
     if below.as_os_str().is_empty() {
         root.to_owned()
@@ -143,27 +145,28 @@ fn join(root: &Path, below: &Path) -> PathBuf {
     }
 }
 
-/// This node has this state of the files.
+/// Stores this state of the files as the node's baseline.
 pub(super) fn remember(note: &Path, state: &[u8]) -> Result<(), String> {
     let of = |why: io::Error| format!("{}: {why}", note.display());
     if read(note, FILES_BYTES_MAX as u64).ok().flatten().as_deref() == Some(state) {
         return Ok(());
     }
-    // There are secrets among them.
+    // The files may contain secrets.
     files::replace(note, 0o600, state).map_err(of)
 }
 
-/// What is to be done with the files here.
+/// What to do with the local files.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Step {
     Nothing,
-    /// They are those of the cluster.
+    /// Replace them with the cluster's files.
     LayDown,
-    /// Both have changed.
+    /// Both sides have changed: restore the cluster's files, and set the local ones aside.
     LayDownBeside,
 }
 
-/// `here` is what there is, `had` what this node had last, `kept` what the cluster has.
+/// Chooses the step from the `local` files, this node's `baseline` and the files `stored` in the
+/// cluster.
 fn step(here: &[u8], had: Option<&[u8]>, kept: &[u8]) -> Step {
     let nothing = minicbor::to_vec(Vec::<Entry>::new()).unwrap_or_default();
     if here == kept {
@@ -171,14 +174,16 @@ fn step(here: &[u8], had: Option<&[u8]>, kept: &[u8]) -> Step {
     } else if here == nothing || had == Some(here) {
         Step::LayDown
     } else if had == Some(kept) {
-        // Only people here have changed something: the cluster learns of it when the resource runs.
+        // Only the local files have changed. The cluster picks up the change once the resource
+        // runs.
         Step::Nothing
     } else {
         Step::LayDownBeside
     }
 }
 
-/// Puts the cluster's files in place on this node. What was changed both here and in the cluster is told of.
+/// Restores the cluster's files on this node. Returns a warning about files that were changed both
+/// locally and in the cluster.
 pub(super) fn lay_down(
     paths: &[String],
     kept: &[u8],
@@ -216,17 +221,18 @@ pub(super) fn lay_down(
     Ok((!told.is_empty()).then(|| told.join("; ")))
 }
 
-/// Makes all of it under another name first: whoever reads it finds the old files or the new ones. The disk has them before this node
-/// remembers them: after a power cut a file without its content would look like a change of people here, and travel to all nodes.
+/// Replaces `root` with a tree that is first built under a temporary name, so readers see either
+/// the old or the new files. The files are durable before the baseline is updated. Otherwise a file
+/// that a power loss left empty would look like a local change and spread to all nodes.
 ///
-/// A file system that keeps no attributes has the files without them, and that is told.
+/// On a file system without attributes, the files are restored without them and a warning is added.
 fn replace(
     root: &Path,
     entries: &[&Entry],
     keeps_old: bool,
     told: &mut Vec<String>,
 ) -> io::Result<Option<PathBuf>> {
-    // Without a slash at its end, which would make the other name one inside it.
+    // Strip any trailing slash, which would put the temporary name inside the directory.
     let root = &root.components().collect::<PathBuf>();
     let new = beside(root, "qctl-new");
     remove(&new)?;
@@ -244,7 +250,7 @@ fn replace(
         }
         let path = join(&new, below);
         match &entry.what {
-            // Nobody else may read it before it has its owner and its mode.
+            // Keep the file private until it has its final owner and mode.
             What::File(bytes) => files::write_new(&path, 0o600, bytes)?,
             What::Folder => fs::create_dir(&path)?,
             What::Link(to) => {
@@ -294,12 +300,13 @@ mod tests {
     use std::fs::{self, Permissions};
     use std::os::unix::fs::PermissionsExt;
 
-    /// Mode 640, and user 7 may read: version 2, then tag, permissions and number of each entry.
+    /// An ACL for mode 640 that also lets user 7 read: version 2, then the tag, permissions and id
+    /// of each entry.
     const ACL: &[u8] = b"\x02\0\0\0\
         \x01\0\x06\0\xff\xff\xff\xff\x02\0\x04\0\x07\0\0\0\x04\0\x04\0\xff\xff\xff\xff\
         \x10\0\x04\0\xff\xff\xff\xff\x20\0\0\0\xff\xff\xff\xff";
 
-    /// What a version without attributes has kept.
+    /// The encoding must match what versions without attribute support have stored.
     #[test]
     fn a_file_without_attributes_has_the_bytes_that_it_always_had() {
         let folder = std::env::temp_dir().join(format!("quorum-plain-{}", std::process::id()));
@@ -327,7 +334,8 @@ mod tests {
         fs::create_dir_all(etc.join("sub")).unwrap();
         fs::write(etc.join("sub/key"), "secret").unwrap();
         fs::set_permissions(etc.join("sub/key"), Permissions::from_mode(0o640)).unwrap();
-        // Where the file system has attributes they travel, too: `pack` below finds them again.
+        // If the file system supports attributes, they are restored too, which `pack` verifies
+        // below.
         let attribute = |name: &str, value: &[u8]| {
             let set = lsetxattr(etc.join("sub/key"), name, value, XattrFlags::empty());
             assert!(matches!(set, Ok(()) | Err(Errno::NOTSUP)), "{set:?}");
@@ -338,12 +346,13 @@ mod tests {
         let note = folder.join("note");
         let kept = pack(&paths).unwrap();
 
-        // Another node, which has none of it.
+        // Simulate another node, which has none of the files.
         fs::remove_dir_all(&etc).unwrap();
         assert_eq!(lay_down(&paths, &kept, &note), Ok(None));
         assert_eq!(pack(&paths).unwrap(), kept);
 
-        // Somebody changes a file there while it is offline; then the cluster's change, too.
+        // A user changes a file on that node while the resource is offline. Then the cluster's
+        // files change too.
         fs::write(etc.join("sub/key"), "mine").unwrap();
         assert_eq!(lay_down(&paths, &kept, &note), Ok(None));
         assert_eq!(fs::read_to_string(etc.join("sub/key")).unwrap(), "mine");

@@ -19,12 +19,13 @@ use std::time::Duration;
 /// A request that has had no effect is repeated after this time.
 const ASK_AGAIN: Duration = Duration::from_secs(2);
 
-/// What the service keeps for the guests of the cluster.
+/// The service's state for the cluster's guests.
 #[derive(Default)]
 pub(in crate::service::node) struct Guests {
-    /// The watch, and the database that it knows. `None` while the cluster has no guest.
+    /// The watch, and the snapshot of the database that it last received. `None` while the cluster
+    /// has no guest.
     watched: Option<(Watch, Database)>,
-    /// The groups that this node cannot run, which travel together with the notices.
+    /// The groups that this node cannot run, which are published together with the notices.
     unfit: BTreeMap<String, String>,
     notices: Notices,
     /// The last request for each group, and when it was made.
@@ -55,7 +56,7 @@ impl Service {
         }
     }
 
-    /// The database has changed since the position `before`.
+    /// Updates the watch with the database's changes since position `before`.
     pub(in crate::service::node) fn watch_guests(&mut self, before: Position) {
         let copy = self.node.copy();
         let (watch, database) = self.resources.guests.watched.take().unzip();
@@ -84,7 +85,7 @@ impl Service {
         }
     }
 
-    /// The cluster is being destroyed, so libvirt gets its guests back.
+    /// Returns all guests to libvirt, because the cluster is being destroyed.
     pub(in crate::service::node) fn give_guests_back(&self) {
         let known = self.known_for_guests();
         for group in known.views.groups.values() {
@@ -94,7 +95,7 @@ impl Service {
         }
     }
 
-    /// This node cannot run these groups.
+    /// Publishes the groups that this node cannot run.
     pub(in crate::service::node) fn report_unfit(&mut self, groups: BTreeMap<String, String>) {
         let guests = &mut self.resources.guests;
         guests.unfit.clone_from(&groups);
@@ -146,7 +147,7 @@ impl Service {
     fn report_notices(&mut self, mut notices: Notices) {
         let guests = &mut self.resources.guests;
         if guests.watched.is_none() {
-            // They are from a watch that has ended.
+            // These notices come from a watch that has already stopped.
             notices.clear();
         }
         if guests.notices == notices {
@@ -172,7 +173,8 @@ impl Service {
         self.report_unfit(unfit);
     }
 
-    /// A new request goes out at once. The same one is repeated only when no answer is awaited.
+    /// Submits a change for a guest. A new request is sent immediately; an identical one is
+    /// repeated only when no reply is pending.
     fn ask_for_guest(&mut self, group: String, verb: Verb, reason: String) {
         let last = self.resources.guests.asked.get(&group);
         let last = last.filter(|(last, _)| *last == verb);

@@ -1,10 +1,10 @@
-//! What the service reports of guests: the room on its machine, the progress of migrations, and the
-//! notices of the nodes.
+//! What the service reports about guests: its machine's capacity, the progress of migrations, and
+//! the nodes' notices.
 //!
-//! | file | what it does |
+//! | file | purpose |
 //! |---|---|
 //! | `watch` | the threads that watch libvirt on this host |
-//! | `following` | passes on what they find |
+//! | `following` | forwards the findings of those threads |
 //! | `returning` | gives a deleted guest back to libvirt |
 
 mod following;
@@ -26,12 +26,12 @@ use quorum_core::resource::News;
 use quorum_core::views::{self, Group, Size};
 use std::collections::BTreeMap;
 
-/// The host keeps this many MiB for itself, and a sixteenth of its memory.
+/// Memory reserved for the host, in MiB, in addition to a sixteenth of its total.
 const KEPT_MIB: u64 = 512;
-/// After its first seconds, the progress of a migration is an event only every so many seconds.
+/// Interval in seconds between progress events of a migration, after its first seconds.
 const EVENT_EVERY: u64 = 10;
 
-/// What this machine has for groups, unless an operator sets something else.
+/// Returns this machine's default capacity for groups, which an operator can override.
 pub(super) fn size_of_host() -> Size {
     let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let total = super::pulse::memory(&meminfo).map(|memory| memory.total_bytes >> 20);
@@ -44,7 +44,7 @@ pub(super) fn size_of_host() -> Size {
     }
 }
 
-/// Whether any group takes room.
+/// Returns whether any group specifies memory or processors.
 pub(super) fn counts_room(node: &Node) -> bool {
     let mut groups = node.views().groups.values();
     groups.any(|group| group.size != Size::default())
@@ -60,7 +60,8 @@ pub(super) fn room(node: &Node, seen: &Seen, one: &views::Node) -> Room {
     }
 }
 
-/// What follows "is online on a" for a guest that is moving, or has failed to.
+/// Returns the text that follows "is online on a" for a guest that is migrating or has failed to
+/// migrate.
 pub(super) fn moving(node: &Node, group: &Group) -> Option<String> {
     let here = node.views().nodes.get(group.node()?)?;
     let Some(open) = &group.migration else {
@@ -89,7 +90,7 @@ pub(super) fn moving(node: &Node, group: &Group) -> Option<String> {
     Some(format!(", and is moving live to {}: {how}", open.to))
 }
 
-/// What the nodes report of guests that makes the cluster unhealthy.
+/// Returns the nodes' notices about guests that make the cluster unhealthy.
 pub(super) fn problems(node: &Node, seen: &Seen) -> Vec<String> {
     let groups = node.views().groups.values();
     let groups = groups.filter(|group| group.guests().next().is_some());
@@ -101,7 +102,7 @@ pub(super) fn problems(node: &Node, seen: &Seen) -> Vec<String> {
     problems.collect()
 }
 
-/// Adds the warnings of the nodes to what the first guest of this group says.
+/// Appends the nodes' warnings to the status message of the group's first guest.
 pub(super) fn add_warnings(seen: &Seen, group: &Group, resources: &mut BTreeMap<String, Resource>) {
     let Some(guest) = group
         .guests()
@@ -121,7 +122,8 @@ pub(super) fn add_warnings(seen: &Seen, group: &Group, resources: &mut BTreeMap<
 }
 
 impl Service {
-    /// Writes the events of a migration. False for news that is not about one of its sides.
+    /// Logs the events of a migration. Returns `false` if the update is not about a migration
+    /// endpoint.
     pub(super) fn report_migration(&mut self, news: &News) -> bool {
         let side = group_of_side(news.group());
         let (group, node) = (side.unwrap_or(news.group()), self.name_of(self.me));

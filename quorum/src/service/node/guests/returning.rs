@@ -12,7 +12,7 @@ use quorum_core::views::Group;
 use std::fs::{create_dir_all, write};
 use std::path::{Path, PathBuf};
 
-/// The folder in a node's state that keeps the definitions of deleted guests.
+/// The subdirectory of a node's state directory that stores the definitions of deleted guests.
 const KEPT: &str = "deleted-guests";
 
 fn effects(record: &Record) -> &[Effect] {
@@ -29,7 +29,8 @@ fn deleted_by(record: &Record) -> impl Iterator<Item = &str> {
     })
 }
 
-/// The groups with a guest that these records delete, each as it was just before.
+/// Returns the groups with guests that these records delete, each in its last state before the
+/// deletion.
 pub(super) fn deleted<'a>(
     before: &Database,
     records: impl Iterator<Item = &'a Record>,
@@ -47,7 +48,7 @@ pub(super) fn deleted<'a>(
     groups
 }
 
-/// Does [`give_back`] on a thread of its own.
+/// Runs [`give_back`] on a separate thread.
 pub(super) fn give_back_later(groups: Vec<Group>, known: Known, state: PathBuf, report: Reporter) {
     let work = move || {
         for group in groups {
@@ -56,14 +57,15 @@ pub(super) fn give_back_later(groups: Vec<Group>, known: Known, state: PathBuf, 
             }
         }
     };
-    // The other nodes keep the definition too.
+    // A failure to spawn is tolerable, because the other nodes store the definition too.
     let _begun = std::thread::Builder::new()
         .name("returning".into())
         .spawn(work);
 }
 
-/// Defines the guests of this group in libvirt, if they were handed over and last ran here. Their
-/// definitions are also kept below `state`, because that node may be off. Returns the events.
+/// Defines the guests of this group in libvirt, if they were handed over and last ran on this node.
+/// Their definitions are also saved under `state`, because the node that last ran them may be off.
+/// Returns the events.
 pub(super) fn give_back(group: &Group, known: &Known, state: Option<&Path>) -> Vec<String> {
     let (mut events, node) = (Vec::new(), &known.node);
     for guest in group.guests() {

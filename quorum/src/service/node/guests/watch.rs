@@ -1,13 +1,13 @@
 //! The threads that watch libvirt on this host.
 //!
 //! ```text
-//!   the database ──────┐                 ┌─► notices for all nodes
-//!   libvirt's records ─┴─► watcher ──────┤
-//!                            └─► one follower for each guest that is assigned here ─► records, stops
+//!   the database ──────┐
+//!   libvirt's records ─┴─► watcher ─► notices for all nodes
+//!                            └─► one follower per guest assigned here ─► records, stops
 //! ```
 //!
-//! The watcher reads only small local files, so no disk and no hanging libvirt delays the report of
-//! a guest that was started by hand. A node without guests has none of these threads.
+//! The watcher reads only small local files, so neither a slow disk nor a hung libvirt delays the
+//! report of a guest that was started by hand. A node without guests has none of these threads.
 
 use crate::kinds::Place;
 use crate::kinds::vm::{Census, Claimed, Findings, Follower, Machine, Record, Records, Task};
@@ -22,26 +22,26 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::Builder;
 use std::time::Duration;
 
-/// The longest time between two looks.
+/// Longest interval between two scans.
 const LOOK: Duration = Duration::from_secs(1);
-/// A notice is cut off after this many characters, because it travels with every state of the node.
+/// Maximum length of a notice in characters. Notices are sent with every state update of the node.
 const NOTICE_MAX: usize = 600;
 /// The parameters in which resources of other types name disks.
 const DISK_PARAMETERS: [&str; 4] = ["disk", "fence", "volume", "device"];
 
-/// A guest by its group and its resource.
+/// Identifies a guest by group name and resource name.
 type Name = (String, String);
 /// The text of each notice, by its key.
 pub(in crate::service::node) type Notices = BTreeMap<String, String>;
 
-/// What the service hears.
+/// A message from the watch to the service.
 pub(in crate::service::node) enum Report {
     Notices(Notices),
-    /// Repeated until the database has it.
+    /// A guest's state to record. Repeated until the database has it.
     Record(Name, Position, Record),
     /// The guest has shut itself down under this assignment. Repeated until its group stops.
     Off(Name, Position),
-    /// For the journal.
+    /// An event for the journal, as group name and text.
     Event(String, String),
 }
 
@@ -63,7 +63,7 @@ enum Input {
     End,
 }
 
-/// The service's end. The threads end with it.
+/// The service's handle to the watch. Dropping it stops the threads.
 pub(super) struct Watch(Sender<Input>);
 
 impl Watch {
@@ -91,7 +91,7 @@ impl Drop for Watch {
     }
 }
 
-/// Sends [`Input::Look`] at each of libvirt's events, which all replace or remove a file, and
+/// Sends [`Input::Scan`] at each of libvirt's events, which all replace or remove a file, and
 /// otherwise once a second.
 fn wake(inputs: &Sender<Input>) {
     let records = Records::watch();
@@ -121,7 +121,8 @@ fn joined(all: impl Iterator<Item = (String, String)>) -> Notices {
     notices
 }
 
-/// The guests that run or are defined here outside the cluster's control, right now.
+/// Returns notices for the guests that are currently running or defined on this host outside the
+/// cluster's control.
 pub(super) fn first_notices(known: &Known) -> Notices {
     let groups = known.views.groups.values();
     let places = groups.flat_map(|group| group.guests().map(|guest| place(known, group, guest)));
@@ -212,7 +213,7 @@ impl Watcher {
                     place(known, group, guest),
                 );
                 let same = before.remove(&name).filter(|one| *one.place() == place);
-                // Fitness reports parameters that cannot be read.
+                // Invalid parameters are reported by the fitness check.
                 if let Some(machine) = same.or_else(|| Machine::new(place).ok()) {
                     self.machines.insert(name.clone(), machine);
                     here.extend(
@@ -252,7 +253,7 @@ impl Watcher {
         }
     }
 
-    /// The disks that the guest of this group must leave alone.
+    /// Returns the disks that this group's guest must not use.
     fn claimed(&self, views: &Views, own: &str) -> Claimed {
         let cluster = &views.cluster;
         let sets = cluster.disks.iter();
@@ -280,7 +281,7 @@ impl Watcher {
         }
     }
 
-    /// Starts the follower of one assignment. It ends when the returned sender is dropped.
+    /// Starts the follower of one assignment. It exits when the returned sender is dropped.
     fn follow(&self, name: &Name, assignment: Position) -> (Sender<Arc<Task>>, Findings) {
         let (tasks, inbox) = channel::<Arc<Task>>();
         let (inputs, report, name) = (self.inputs.clone(), Arc::clone(&self.report), name.clone());

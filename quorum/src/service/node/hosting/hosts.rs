@@ -1,4 +1,5 @@
-//! The machines that host a quorum disk, and the part of each disk, as one copy of the database has them.
+//! The machines that host a quorum disk, and the role of each disk, according to one replica of the
+//! database.
 
 use crate::service::hosted::{DiskName, HostKind, Member, Roster};
 use crate::service::identity::Fingerprint;
@@ -12,14 +13,15 @@ use std::net::SocketAddr;
 /// Each witness has the key `witnesses/NAME/disk`.
 pub(super) const WITNESSES: &str = "witnesses";
 
-/// The policy chooses among the first nodes only, so that a large cluster does not probe every pair.
+/// The policy chooses among the first nodes only, so that a large cluster does not probe every
+/// pair.
 const CANDIDATE_NODES_MAX: usize = 7;
 
 /// A node or a witness.
 pub(super) struct Host {
-    /// With its present name and addresses.
+    /// The host's disk, with the host's current name and addresses.
     pub(super) disk: DiskName,
-    /// None for a witness.
+    /// The node's number, or `None` for a witness.
     pub(super) node: Option<NodeNumber>,
     pub(super) is_stopping: bool,
 }
@@ -33,7 +35,8 @@ pub(super) struct Hosts {
 }
 
 impl Hosts {
-    /// `own` is the key of the node with this seat.
+    /// Reads the hosts from the replica. `own` is the fingerprint of the node that `seat` belongs
+    /// to.
     pub(super) fn of(copy: &Database, seat: &Seat, cluster: ClusterId, own: Fingerprint) -> Self {
         let views = copy.views();
         let nodes = views.nodes.values().filter(|node| !node.evicted);
@@ -106,14 +109,14 @@ impl Hosts {
         }
     }
 
-    /// The hosted disk that is the whole set.
+    /// Returns the hosted disk that is the only voter, if there is one.
     pub(super) fn decides_alone(&self) -> Option<&DiskName> {
         let mut disks = self.all.iter().map(|host| &host.disk);
         let voter = disks.find(|disk| has(&self.choice.layout().disks, disk.fingerprint));
         voter.filter(|_| self.choice.layout().disks.len() == 1)
     }
 
-    /// What the machine with this key has to know.
+    /// Returns the roster for the machine with this fingerprint.
     pub(super) fn roster(&self, host: Fingerprint) -> Roster {
         let votes = has(&self.choice.layout().disks, host);
         Roster {

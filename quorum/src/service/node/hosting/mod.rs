@@ -1,12 +1,12 @@
-//! This node's part in quorum disks that nodes and witnesses host: it serves its own, probes the others, and as the
+//! This node's handling of hosted quorum disks: it serves its own, probes the others, and as the
 //! owner applies the core's [choice](quorum_core::tenancy::hosted).
 //!
-//! | file | job |
+//! | file | purpose |
 //! |---|---|
-//! | `hosts` | what the database says about these disks |
+//! | `hosts` | what the database records about these disks |
 //! | `witnesses` | inviting and admitting a witness |
-//! | `votes` | which disks a failure would leave |
-//! | `stopping` | moving the decision away from a node before it is stopped |
+//! | `votes` | which disks would remain after a failure |
+//! | `stopping` | moving the only vote away from a node before it is stopped |
 
 mod hosts;
 mod stopping;
@@ -32,20 +32,21 @@ use quorum_core::times::Times;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// From one look at the database and the probes to the next.
+/// Interval between polls of the database and the probes.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// A wish that has changed nothing is repeated after this time.
+/// Delay before a request that has had no effect is repeated.
 const ASK_AGAIN: Duration = Duration::from_secs(2);
 
-/// A disk that has not responded for this long is reported. A restart of its service takes less.
+/// How long a disk must be unresponsive before it is reported. A restart of its host's service
+/// takes less.
 const SILENCE_MIN: Duration = Duration::from_secs(3);
 
-/// The state of that.
+/// This node's state for hosted disks.
 pub(super) struct Hosting {
     cluster: ClusterId,
     caller: Arc<Caller>,
-    /// None in a cluster on shared disks.
+    /// This node's own disk and its server, or `None` in a cluster on shared disks.
     own: Option<(Arc<HostedUnit>, Server)>,
     probes: Probes,
     looks_at: Instant,
@@ -56,7 +57,8 @@ pub(super) struct Hosting {
 }
 
 impl Hosting {
-    /// Serves this node's disk if its cluster uses hosted ones. The file is created when it is missing.
+    /// Serves this node's disk if its cluster uses hosted ones. The file is created when it is
+    /// missing.
     pub(super) fn start(
         places: &Places,
         seat: &Seat,
@@ -81,7 +83,7 @@ impl Hosting {
                 journal.tell(telling::quorum_disk(text));
             };
             let unit = Arc::new(HostedUnit::open(places, label, hosts.roster(host), report)?);
-            // A node has the list of nodes from its own database.
+            // Ignore received rosters: a node gets the list of nodes from its own replica.
             let server = Server::start(identity, &seat.listen, Arc::clone(&unit), |_, _| Ok(()))?;
             own = Some((unit, server));
         }
@@ -107,7 +109,8 @@ impl Service {
         Hosts::of(copy, &self.seat, self.hosting.cluster, key)
     }
 
-    /// Follows the database. A new node must be admitted to the disks before it needs them, and an evicted one shut out.
+    /// Keeps the hosted disks in step with the database. A new node must get access before it needs
+    /// the disks, and an evicted one must lose it.
     pub(super) fn mind_hosted_disks(&mut self) {
         let Some((unit, _)) = &self.hosting.own else {
             return;
@@ -137,9 +140,10 @@ impl Service {
         }
     }
 
-    /// What the policy wants, if this node is about to stop. None while the set is changing.
+    /// Returns the layout that the policy chooses, assuming that the node `stopping` is about to
+    /// stop. Returns `None` while the set is changing.
     fn wanted_layout(&self, hosts: &Hosts, stopping: Option<&str>) -> Option<Layout> {
-        // A service that has just started has heard from nobody yet.
+        // A service that has just started has no probe results yet.
         if self.seat.without_disk || !self.has_probed(hosts) {
             return None;
         }
@@ -177,7 +181,7 @@ impl Service {
         self.node.ask(clock(), ticket, request);
     }
 
-    /// Disks that do not respond although their machine should be up, and why.
+    /// Returns a problem for each disk that does not respond although its machine should be up.
     pub(super) fn hosted_troubles(&self) -> Vec<String> {
         if self.hosting.own.is_none() {
             return Vec::new();
@@ -197,13 +201,13 @@ impl Service {
         troubles.collect()
     }
 
-    /// The machine whose disk is the only one that votes.
+    /// Returns the hosted disk that is the only voter, if there is one.
     pub(super) fn decides_alone(&self) -> Option<DiskName> {
         self.hosting.own.as_ref()?;
         self.hosts().decides_alone().cloned()
     }
 
-    /// The programs of the witnesses, from their answers to this node's probes.
+    /// Returns the witnesses' versions, from their replies to this node's probes.
     pub(super) fn witness_versions(&self) -> Vec<MachineVersion> {
         let hosts = self.hosts().all.into_iter();
         let witnesses = hosts.filter(|one| one.node.is_none()).map(|one| {

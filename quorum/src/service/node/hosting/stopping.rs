@@ -1,7 +1,8 @@
-//! Before the node whose disk decides alone is paused, leaves or is evicted, the decision moves to another node's disk.
+//! Before the node that hosts the only voting disk is paused, leaves or is evicted, the vote moves
+//! to another node's disk.
 //!
-//! The request waits for that, because its sender may switch the machine off as soon as it is answered, and a node
-//! that has left no longer follows the log.
+//! The request waits for the move, because the requester may switch the machine off as soon as it
+//! gets the reply, and a node that has left no longer follows the log.
 
 use crate::host::now;
 use crate::service::admin::Ask;
@@ -12,7 +13,8 @@ use quorum_core::Instant;
 use quorum_core::change::Verb;
 use std::time::Duration;
 
-/// After this time the node stops anyway, with a warning. A shutdown waits ten seconds for progress.
+/// Timeout for the move, after which the node stops anyway, with a warning. A shutdown waits ten
+/// seconds for progress.
 const MOVE_MAX: Duration = Duration::from_secs(8);
 
 /// A request that waits for the move.
@@ -25,7 +27,7 @@ pub(super) struct Stop {
 }
 
 impl Service {
-    /// Makes the change; later, if it stops the node whose disk decides.
+    /// Submits the change, but defers it if it stops the node that hosts the only voting disk.
     pub(in crate::service::node) fn make_when_disks_allow(
         &mut self,
         ask: Ask,
@@ -47,7 +49,8 @@ impl Service {
         if only_looks(&ask) || matches!(verb, Verb::EvictNode { yes: false, .. }) {
             return self.make(ask, verb, goal, Vec::new());
         }
-        // A move would change the position that `--if` names. The owner makes it after the change then.
+        // A move would change the position that `--if` names, so in that case the owner moves the
+        // vote after the change.
         let terms = ask.body::<Option<crate::service::requests::Terms>>();
         let is_conditional = terms.is_ok_and(|terms| terms.is_some_and(|it| it.only_at.is_some()));
         let waits = if is_conditional {

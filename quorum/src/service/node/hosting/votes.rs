@@ -26,7 +26,7 @@ impl Service {
         })
     }
 
-    /// The disks with a vote that no machine of the cluster hosts.
+    /// Returns the voting disks that are not hosted by a machine of the cluster.
     pub(in crate::service::node) fn shared_disks(&self) -> Vec<DiskPlace> {
         let set = self.shared_set().unwrap_or_default();
         let shared = set
@@ -79,7 +79,8 @@ impl Service {
         votes
     }
 
-    /// The missing majority, if switching this node off would take the other nodes' groups down.
+    /// Returns the loss of quorum that switching `node` off would cause, if that would stop groups
+    /// on other nodes.
     pub(in crate::service::node) fn depends_on(&self, node: &str) -> Option<NoQuorum> {
         let mut groups = self.node.views().groups.values();
         let runs_elsewhere = groups.any(|group| group.node().is_some_and(|on| on != node));

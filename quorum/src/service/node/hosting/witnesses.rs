@@ -1,4 +1,4 @@
-//! Inviting and admitting a witness. It is admitted when the database has its disk's name.
+//! Inviting and admitting a witness. A witness is admitted once the database has its disk's name.
 
 use super::hosts::{Hosts, WITNESSES};
 use crate::host::now;
@@ -16,10 +16,10 @@ use std::time::Duration;
 /// A set has five disks at most.
 const WITNESSES_MAX: usize = 5;
 
-/// The owner has this long to record a witness.
+/// Timeout for the owner to record a witness.
 const ADMISSION_MAX: Duration = Duration::from_secs(50);
 
-/// A witness that waits for that.
+/// A joining witness that waits to be recorded.
 pub(super) struct Pending {
     guest: Guest,
     disk: DiskName,
@@ -50,8 +50,8 @@ impl Service {
         }
     }
 
-    /// Takes a guest that wants to be a witness, and refuses one whose invitation is of the other kind. A new node is
-    /// given back.
+    /// Handles a joiner that wants to be a witness, and refuses one whose invitation is for the
+    /// other role. A joining node is returned to the caller.
     pub(in crate::service::node) fn unless_witness(&mut self, guest: Guest) -> Option<Guest> {
         let request = serde_json::from_slice::<WitnessRequest>(guest.request()).ok();
         let key = guest.fingerprint();
@@ -116,7 +116,7 @@ impl Service {
         self.hosting.guests.push(Pending { guest, disk, until });
     }
 
-    /// Answers the witnesses that are recorded now, and those whose time is over.
+    /// Replies to the pending witnesses that are now recorded or have timed out.
     pub(super) fn welcome_witnesses(&mut self, hosts: &Hosts) {
         for pending in std::mem::take(&mut self.hosting.guests) {
             if hosts.all.iter().any(|host| host.disk == pending.disk) {

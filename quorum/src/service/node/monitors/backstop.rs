@@ -1,14 +1,15 @@
 //! Freezes resources whose deadline has passed if their monitor does not confirm the freeze.
 //!
-//! A keeper and its monitor each freeze a resource at its deadline. This thread covers the case that
-//! both hang. It is separate from the supervisor, which may be waiting for that same monitor.
+//! A keeper and its monitor each freeze a resource at its deadline. This thread covers the case
+//! that both hang. It is separate from the supervisor, which may be waiting for that same monitor.
 //!
 //! Invariants:
-//! * it acts only after the deadline that the monitor was last given, so it never stops what may run;
+//! * it acts only after the deadline that the monitor was last given, so it never stops what may
+//!   run;
 //! * a restarted service does not know the deadlines that its predecessor gave, and assumes the
 //!   latest possible one until the monitor has reported them;
-//! * the monitor is ordered to freeze whatever was frozen from here. Otherwise it could wake up to a
-//!   renewed lease and take a frozen resource for a running one. The usual thaw then applies.
+//! * the monitor is ordered to freeze whatever was frozen from here. Otherwise it could wake up to
+//!   a renewed lease and take a frozen resource for a running one. The usual thaw then applies.
 
 use super::links::{Reached, socket_in};
 use crate::host::now;
@@ -22,7 +23,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The supervisor's handle. The thread ends when it is dropped.
+/// The supervisor's handle. Dropping it stops the thread.
 pub(super) struct Backstop {
     shared: Arc<Shared>,
     wake: SyncSender<()>,
@@ -33,7 +34,7 @@ struct Shared {
     /// The lock is held during a freeze, so that no start or thaw is sent meanwhile.
     unconfirmed: Mutex<Unconfirmed>,
     monitors: Reached,
-    /// Where the monitors' sockets are.
+    /// The directory of the monitors' sockets.
     folder: PathBuf,
 }
 
@@ -43,11 +44,12 @@ struct Unconfirmed(BTreeMap<(String, String), Phase>);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
-    /// Its monitor has not answered this service yet. No earlier deadline can be later than this.
+    /// The monitor has not replied to this service yet. Holds the latest deadline that the previous
+    /// service can have given.
     Inherited(Instant),
-    /// It may run until then, or until the common deadline if that is later.
+    /// The resource may run until this time, or until the common deadline if that is later.
     Leased(Instant),
-    /// It was frozen from here.
+    /// The backstop has frozen the resource.
     Frozen,
 }
 
@@ -88,7 +90,8 @@ impl Backstop {
         })
     }
 
-    /// Covers what this monitor has run since before the service started.
+    /// Starts guarding the resources that this monitor was already running when the service
+    /// started.
     pub(super) fn inherit(&self, monitor: &str) {
         let latest = now() + self.lease;
         for name in outside::names(&socket_in(&self.shared.folder, monitor)) {
@@ -101,7 +104,7 @@ impl Backstop {
         self.set(monitor, name, Phase::Leased(Instant::ZERO));
     }
 
-    /// Takes the complete list of a monitor that was just reached.
+    /// Records the complete list of a newly connected monitor.
     pub(super) fn observe_all(&self, monitor: &str, list: &[Status]) {
         let is_listed = |name: &String| list.iter().any(|status| status.group == *name);
         (self.shared.lock().0).retain(|(of, name), _| of != monitor || is_listed(name));
@@ -110,11 +113,11 @@ impl Backstop {
         }
     }
 
-    /// Takes a monitor's report on one resource.
+    /// Records a monitor's report on one resource.
     pub(super) fn observe(&self, monitor: &str, status: &Status) {
         let key = (monitor.to_owned(), status.group.clone());
         let mut unconfirmed = self.shared.lock();
-        // Early monitors do not report silence.
+        // Older monitors do not report `is_silent`.
         let is_silent = status.is_silent.unwrap_or(status.state == State::Frozen);
         if is_silent || !status.state.is_there() {
             unconfirmed.0.remove(&key);
@@ -184,7 +187,7 @@ impl Shared {
         }
     }
 
-    /// Returns the text for the journal, if anything was frozen.
+    /// Freezes the overdue resources. Returns the text for the journal, if there were any.
     fn freeze_overdue(&self, at: Instant) -> Option<String> {
         let mut unconfirmed = self.lock();
         let overdue = unconfirmed.take_overdue(at, self.monitors.until());

@@ -1,6 +1,8 @@
-//! The connections to this node's monitors: one for all resources, and one more for each that wants its own.
+//! The connections to this node's monitors: a common monitor, and one for each resource that needs
+//! its own.
 //!
-//! A monitor is started, or looked for, on a thread of its own: whoever waits for one keeps no other from hearing of its lease.
+//! Each monitor is started or contacted on a separate thread, so that waiting for one never delays
+//! lease renewals to the others.
 
 use crate::monitor::{Client, News, siblings};
 use quorum_core::Instant;
@@ -9,13 +11,13 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The monitor of all resources that want none of their own.
+/// The monitor of all resources that do not need their own.
 pub(super) const COMMON: &str = "monitor";
 
-/// How soon a monitor that cannot be reached is tried again.
+/// Delay before an unreachable monitor is tried again.
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// What a connection brings.
+/// An event on a connection.
 #[derive(Debug)]
 pub(super) enum Brought {
     Reached(Client),
@@ -23,19 +25,19 @@ pub(super) enum Brought {
     News(News),
 }
 
-/// A letter of one connection: the monitor's name, and the connection's number.
+/// An event with the monitor's name and the connection's number.
 pub(super) type Letter = (String, u64, Brought);
 
 type Tell = Arc<dyn Fn(Letter) + Send + Sync>;
 
-/// The monitors that are reached. Whoever prolongs what they run waits for nothing that one of them does.
+/// The connected monitors. Extending their deadline never blocks on any of them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Reached(Arc<Mutex<Clients>>);
 
 #[derive(Debug, Default)]
 struct Clients {
     by_name: BTreeMap<String, Arc<Client>>,
-    /// Until when all that runs may go on.
+    /// The common deadline of all running resources.
     until: Instant,
 }
 
@@ -57,7 +59,7 @@ impl Reached {
         let mut clients = self.lock();
         clients.until = until;
         for client in clients.by_name.values() {
-            // Whoever is gone says so itself.
+            // A monitor that is gone is reported through its own connection.
             let _gone = client.prolong_all(until);
         }
     }
@@ -72,14 +74,14 @@ pub(super) struct Links {
     program: PathBuf,
     folder: PathBuf,
     tell: Tell,
-    /// The number of the present connection to each, which may have yet to come.
+    /// The number of the current connection to each monitor, which may not be established yet.
     links: BTreeMap<String, u64>,
     reached: Reached,
     count: u64,
 }
 
 impl Links {
-    /// `socket` is that of the common monitor. The others are beside it.
+    /// `socket` is the common monitor's socket. The other sockets are in the same directory.
     pub(super) fn new(
         program: PathBuf,
         socket: &Path,
@@ -110,14 +112,14 @@ impl Links {
         socket_in(&self.folder, name)
     }
 
-    /// Connects to it, or starts it, unless that is being done.
+    /// Connects to the monitor or starts it, unless that has already begun.
     pub(super) fn reach(&mut self, name: &str) {
         if !self.links.contains_key(name) {
             self.begin(name, Duration::ZERO);
         }
     }
 
-    /// The same for one that is gone, or that could not be reached.
+    /// Like `connect`, after a delay, for a monitor that is gone or was unreachable.
     pub(super) fn reach_again(&mut self, name: &str) {
         self.begin(name, AGAIN);
     }
@@ -151,12 +153,13 @@ impl Links {
         }
     }
 
-    /// Until when all that runs may go on. Whoever is reached after it was prolonged has yet to hear that.
+    /// Returns the common deadline. A monitor that connects after an extension has not received it
+    /// yet.
     pub(super) fn until(&self) -> Instant {
         self.reached.until()
     }
 
-    /// Is this the number of the present connection to it?
+    /// Returns whether `number` identifies the current connection to this monitor.
     pub(super) fn is_present(&self, name: &str, number: u64) -> bool {
         self.links.get(name) == Some(&number)
     }
@@ -166,12 +169,12 @@ impl Links {
         self.reached.lock().by_name.insert(name.to_owned(), client);
     }
 
-    /// All to which there is a connection, or will be.
+    /// Returns the monitors that are connected or being connected.
     pub(super) fn names(&self) -> impl Iterator<Item = &String> {
         self.links.keys()
     }
 
-    /// Nobody here needs it any more. It ends when it keeps nothing.
+    /// Disconnects from a monitor that is no longer needed. It exits once it has no resources.
     pub(super) fn leave(&mut self, name: &str) {
         self.links.remove(name);
         self.reached.lock().by_name.remove(name);
@@ -181,7 +184,8 @@ impl Links {
         self.reached.client(name)
     }
 
-    /// Asks all for a sign of life. Those that have left so many questions open hang, and are killed: their names.
+    /// Pings all monitors, kills those that have missed `missed_max` pings, and returns their
+    /// names.
     pub(super) fn end_hanging(&self, knocks_max: u32) -> Vec<String> {
         let reached = self.reached.lock();
         let hang = reached

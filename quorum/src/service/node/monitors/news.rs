@@ -1,4 +1,4 @@
-//! What the monitors tell of a unit, as the node hears it.
+//! Translates a monitor's status reports on a unit into updates for the node.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -24,13 +24,13 @@ impl Supervisor {
         };
         if tracked.pending.is_some() {
             if !status.state.is_there() {
-                // Its last life has made room.
+                // The unit's previous incarnation is gone, so the pending start can proceed.
                 let monitor = tracked.monitor.clone();
                 self.begin_pending(&monitor);
             }
             return;
         }
-        // News of the unit's last life.
+        // Ignore reports about the unit's previous incarnation.
         if status.assignment.as_deref() != Some(&text_of(&tracked.unit)) {
             return;
         }
@@ -45,11 +45,11 @@ impl Supervisor {
         let (group, assignment) = (tracked.unit.group.clone(), tracked.unit.assignment);
         let is_silent = status.is_silent != Some(false);
         let is_killed = match status.state {
-            // The node may have it ended as soon as it stands still.
+            // The node may order the unit's termination as soon as it is frozen.
             Kept::Killing | Kept::Ended { status: KILLED } if tracked.asked == Asked::End => {
                 std::mem::take(&mut tracked.is_forced)
             }
-            // So quickly that nobody has seen it being killed.
+            // The unit was killed so quickly that the `Killing` state was never seen.
             Kept::Ended { status: KILLED } => tracked.asked == Asked::Stop && !tracked.left,
             _ => false,
         };
@@ -62,7 +62,7 @@ impl Supervisor {
         match status.state {
             Kept::Running if tracked.frozen => {
                 (tracked.frozen, tracked.thaws_until) = (false, None);
-                // It may have said so just before it stood still.
+                // The unit may have reported readiness just before it was frozen.
                 let is_ready = tracked.asked == Asked::Run && status.is_ready != Some(false);
                 if is_ready && tracked.starting.take().is_some() {
                     (self.tell)(Heard::News(News::Online(tracked.unit.clone())));
@@ -73,7 +73,7 @@ impl Supervisor {
                 tracked.starting = None;
                 (self.tell)(Heard::News(News::Online(tracked.unit.clone())));
             }
-            // It is about to be killed, and the others of its group go on.
+            // The unit is about to be killed, while the rest of its group keeps running.
             Kept::Frozen if tracked.asked != Asked::Run || tracked.why.is_some() => {
                 tracked.is_forced |= tracked.asked == Asked::Stop;
             }
@@ -102,7 +102,7 @@ impl Supervisor {
         }
     }
 
-    /// The unit does not run any more, and something of it is still there.
+    /// Handles a unit that no longer runs but has not been cleaned up yet.
     pub(super) fn fails(&mut self, name: &str, why: &str, is_unfit: bool) {
         let Some(tracked) = self.units.get_mut(name) else {
             return;
@@ -125,7 +125,7 @@ impl Supervisor {
         }
     }
 
-    /// What is there of the unit does not go away.
+    /// Reports leftovers of a unit that cannot be cleaned up.
     fn is_left(&mut self, name: &str, what: &str, is_silent: bool) {
         let Some(tracked) = self.units.get_mut(name) else {
             return;
@@ -135,13 +135,14 @@ impl Supervisor {
         let news = if is_silent {
             News::Silent(unit, what)
         } else {
-            // While clients reach it here, it must not start elsewhere.
+            // While clients can still reach the unit here, it must not start elsewhere.
             News::Says(unit, what)
         };
         (self.tell)(Heard::News(news));
     }
 
-    /// One of the group's units stands still no more: it runs again, or is dead. The group does not when none does.
+    /// Handles a unit that is no longer frozen, because it runs again or is dead. Reports the group
+    /// as thawed once none of its units is frozen.
     fn thawed(&self, group: String, assignment: Position) {
         let names = self.names_of(&group, assignment);
         let mut units = names.iter().filter_map(|name| self.units.get(name));
@@ -150,7 +151,7 @@ impl Supervisor {
         }
     }
 
-    /// Nothing of the unit is left.
+    /// Handles a unit that is completely gone.
     pub(super) fn ended(&self, tracked: &Tracked, why: &str, is_unfit: bool) {
         let unit = tracked.unit.clone();
         let (group, assignment) = (unit.group.clone(), unit.assignment);
@@ -173,13 +174,14 @@ impl Supervisor {
             self.thawed(group.clone(), assignment);
         }
         if tracked.left && is_last {
-            // The group may have answered its release already, and waits only for this to start here again.
+            // The group may already have acknowledged its release, and needs only this event to
+            // start here again.
             (self.tell)(Heard::News(News::Ended(group, assignment)));
         }
     }
 }
 
-/// Does it say that it cannot run on this node, or is its program not even here?
+/// Returns whether the unit reports that it cannot run on this node, or its program is missing.
 fn is_unfit(status: &Status) -> bool {
     match status.state {
         Kept::Ended { status } | Kept::Clearing { status } => status == CANNOT_RUN_HERE,
@@ -188,7 +190,7 @@ fn is_unfit(status: &Status) -> bool {
     }
 }
 
-/// Why a unit does not run any more, for people.
+/// Returns a human-readable reason why a unit no longer runs.
 fn why(status: &Status, program: &str) -> String {
     if let Some(why) = &status.why {
         return why.clone();
@@ -202,7 +204,7 @@ fn why(status: &Status, program: &str) -> String {
         }
         Kept::NotStarted { errno } => {
             let why = std::io::Error::from_raw_os_error(errno);
-            // Of a script the kernel means the program in its first line.
+            // For a script that exists, ENOENT refers to the interpreter in its first line.
             let why = if errno == libc::ENOENT && Path::new(program).is_file() {
                 "its first line names no program, or ends as on Windows".to_owned()
             } else {
@@ -210,7 +212,7 @@ fn why(status: &Status, program: &str) -> String {
             };
             format!("{program} cannot be started: {why}")
         }
-        // While it was stopped in good order it has named who was in the way.
+        // During a clean stop, the unit's last message has named what blocked it.
         _ => {
             let said = status.said.clone();
             said.unwrap_or_else(|| "something of it is left".into())

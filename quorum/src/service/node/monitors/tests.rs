@@ -1,4 +1,4 @@
-//! The supervisor beside monitors that a test plays.
+//! Tests of the supervisor against fake monitors.
 
 use super::units::{name_of, text_of, unknown_spec};
 use super::{Heard, Monitors, Surroundings};
@@ -14,19 +14,19 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-/// Nothing here takes a tenth of it on an idle host.
+/// Timeout of each wait. On an idle host, nothing here takes a tenth of it.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 struct Stage {
     folder: PathBuf,
-    /// The common monitor's socket, and that of another one.
+    /// The sockets of the common monitor and of any further one.
     listeners: Vec<UnixListener>,
     heard: Receiver<Heard>,
     monitors: Monitors,
 }
 
 impl Stage {
-    /// A service has just started on a host with these monitors.
+    /// Simulates a service that has just started on a host with these monitors.
     fn new(monitors: &[&str]) -> Self {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
@@ -62,7 +62,7 @@ impl Stage {
         }
     }
 
-    /// The supervisor calls this monitor, and is greeted.
+    /// Accepts the supervisor's connection to this monitor, and sends the hello.
     fn greet(&self, monitor: usize) -> Line {
         let (stream, _) = self.listeners[monitor].accept().unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -71,7 +71,7 @@ impl Stage {
         line
     }
 
-    /// What the node hears next, but for the freezer and what is for people.
+    /// Returns the node's next event, skipping freezer reports and error messages.
     fn hears(&self) -> Heard {
         loop {
             match self.heard.recv_timeout(PATIENCE).unwrap() {
@@ -103,7 +103,7 @@ impl Line {
         writeln!(self.0.get_mut(), "{what}").unwrap();
     }
 
-    /// Waits for this order; how it is answered is the test's.
+    /// Waits for this order and returns its id, leaving the reply to the test.
     fn hears(&mut self, order: &str) -> Value {
         loop {
             let mut line = String::new();
@@ -120,7 +120,7 @@ impl Line {
         self.say(&json!({ "say": "done", "id": id }));
     }
 
-    /// It keeps this unit in this state, or nothing.
+    /// Replies to a `list` order with the test's unit in this state, or with an empty list.
     fn lists(&mut self, state: Option<&str>) {
         let id = self.hears("list");
         let groups: Vec<Value> = state.map(status).into_iter().collect();
@@ -167,7 +167,7 @@ fn units(found: Vec<Found>) -> Vec<Unit> {
 #[test]
 fn what_runs_counts_only_when_its_monitor_has_told_it() {
     let stage = Stage::new(&["monitor"]);
-    // A monitor on a busy host takes the connection, and gives no list.
+    // A monitor on a busy host accepts the connection, but sends no list.
     let mut line = stage.greet(0);
     line.hears("list");
     drop(line);
@@ -205,7 +205,7 @@ fn a_connection_that_breaks_ends_nothing_and_what_was_said_meanwhile_is_said_aga
     line.tells("ended");
     let news = stage.hears_news();
     let news = match news {
-        // The order may have come behind the list.
+        // The order may have been handled after the list.
         News::Online(_) => stage.hears_news(),
         news => news,
     };
@@ -222,7 +222,7 @@ fn a_group_that_does_not_go_on_in_its_time_is_told_to_once_more() {
     stage.monitors.order(Order::Prolong(until));
     let thaw = || Order::Thaw(web().group, web().assignment);
     stage.monitors.order(thaw());
-    // Its keeper finds that too late, and says nothing.
+    // The keeper gets the thaw too late, and reports nothing.
     line.does("thaw");
     let frozen = News::Frozen(web().group, web().assignment);
     assert_eq!(stage.hears_news(), frozen);
@@ -231,7 +231,7 @@ fn a_group_that_does_not_go_on_in_its_time_is_told_to_once_more() {
 #[test]
 fn a_unit_starts_when_its_last_life_has_made_room() {
     let stage = Stage::new(&["monitor"]);
-    // The monitor answers so late that the node has given up what it ran.
+    // The monitor replies so late that the node has already given up on its unit.
     stage.monitors.order(start());
     let mut line = stage.greet(0);
     line.lists(Some("left-over"));

@@ -1,7 +1,7 @@
-//! The resources of groups, as a monitor knows them.
+//! Maps the resources of groups to a monitor's commands.
 //!
-//! A monitor keeps commands by name. It hands back the text under which each was started, and that text says which unit of
-//! which assignment it is: so a service that was started again knows what runs.
+//! A monitor tracks commands by name, and returns the tag with which each was started. The tag
+//! identifies the unit and its assignment, so a restarted service can find out what is running.
 
 use super::Surroundings;
 use crate::kinds::worker::{CHARGE, Charge, ROLE};
@@ -13,7 +13,7 @@ use quorum_core::resource::{Checks, Restart, Spec, Unit};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What a monitor is to start for this unit: its command, or a worker.
+/// Returns what a monitor must start for this unit: the unit's command, or a worker.
 pub(super) fn start(
     unit: &Unit,
     spec: &Spec,
@@ -24,7 +24,8 @@ pub(super) fn start(
     let command = if is_command {
         argv(&spec.parameters)?
     } else {
-        // The monitor's own program: it knows the types that it has to silence and to clear.
+        // Use the monitor's own executable, so that the monitor knows the types that it must
+        // silence and clean up.
         vec!["/proc/self/exe".to_owned(), ROLE.to_owned()]
     };
     let place = place(unit, spec, around);
@@ -71,7 +72,8 @@ fn place(unit: &Unit, spec: &Spec, around: &Surroundings) -> Place {
     }
 }
 
-/// What a monitor calls a unit: it takes only plain names, and the checksum tells apart what looks alike without the rest.
+/// Returns the monitor's name for a unit. Monitors accept only plain names, so a checksum
+/// distinguishes names that are equal after sanitizing.
 pub(super) fn name_of(unit: &Unit) -> String {
     let whole = format!("{}/{}", unit.group, unit.resource);
     let plain = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
@@ -79,7 +81,7 @@ pub(super) fn name_of(unit: &Unit) -> String {
     format!("{readable}-{:08x}", crc32fast::hash(whole.as_bytes()))
 }
 
-/// The text under which a unit is started.
+/// Returns the tag with which a unit is started.
 pub(super) fn text_of(unit: &Unit) -> String {
     format!("{} {} {}", unit.assignment, unit.group, unit.resource)
 }
@@ -94,7 +96,7 @@ pub(super) fn unit_in(text: &str) -> Option<Unit> {
     })
 }
 
-/// Until the database names it, nothing is known of a unit but that it runs.
+/// Returns a placeholder spec for a running unit that the database has not described yet.
 pub(super) fn unknown_spec() -> Spec {
     Spec {
         kind: COMMAND.to_owned(),

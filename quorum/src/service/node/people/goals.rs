@@ -1,4 +1,4 @@
-//! When a change counts as done, and what is wrong when it does not.
+//! Decides when a change is complete, and explains why it has missed its goal.
 
 use super::super::changes::Goal;
 use super::super::{Service, clock, view};
@@ -10,11 +10,11 @@ use quorum_core::placement::{Standing, State, Wait};
 use quorum_core::update::Record;
 use quorum_core::views::Group;
 
-/// The exit code of a change that is made, and whose group does not run.
+/// Exit code for a change that was applied, but whose group does not run.
 const NOT_RUNNING: u8 = 36;
 
 impl Service {
-    /// What a goal still waits for; none when it is reached.
+    /// Returns what a goal is still waiting for, or `None` if it is reached.
     pub(super) fn misses(&self, goal: &Goal) -> Option<String> {
         match goal {
             Goal::Settled(group) | Goal::Moved(group, _) => {
@@ -38,14 +38,14 @@ impl Service {
                         | State::LeaseRuns(_)
                         | State::Due(_)
                 );
-                // A hold ends when somebody says so, or in days.
+                // Do not wait for a hold, which lasts until an operator lifts it, or for days.
                 let moves = moves
                     && !matches!(
                         state,
                         State::Waiting(Wait::Hold | Wait::Copy(_) | Wait::ForeignGuest(_))
                     );
-                // Until the owner says that it has failed for good, another node may try it. What has failed is tried again when
-                // somebody has mended it.
+                // Until the owner marks the group as permanently failed, another node may try it. A
+                // failed group is also retried after an operator has fixed it.
                 let undecided = view.failed.is_none() && !view.held;
                 let undecided = undecided || view::is_tried(&self.node, view);
                 let fails = matches!(state, State::Failed(_) | State::Lacks(..));
@@ -64,7 +64,8 @@ impl Service {
                 if let Some(order) = &self.node.views().cluster.hand_over {
                     return Some(format!("the quorum disk to go to {}", order.to));
                 }
-                // What ends at once elsewhere comes back. Whoever reboots the node before that has ended it for good.
+                // A group that fails immediately on its new node comes back. Rebooting this node
+                // before then would leave the group down.
                 let home = |group: &&Group| group.wanted && group.back.as_deref() == Some(node);
                 let mut groups = self.node.views().groups.values();
                 let arrives = groups.find(|group| home(group) && group.node() != Some(node))?;
@@ -94,7 +95,7 @@ impl Service {
         }
     }
 
-    /// What keeps somebody from a reboot who has emptied the node for that.
+    /// Returns an error if groups remain on a node that was drained for a reboot.
     fn stays_on(&self, node: &str) -> Option<Problem> {
         let groups = self.node.views().groups.values();
         let stays = groups.filter(|group| {
@@ -123,7 +124,8 @@ impl Service {
         Some(Problem::new(NOT_RUNNING, what, next))
     }
 
-    /// Objects to switching off an emptied node whose quorum disk the other nodes need.
+    /// Returns an error if a drained node must stay on because the other nodes need its quorum
+    /// disk.
     fn must_stay_on(&self, node: &str) -> Option<Problem> {
         let lack = self.depends_on(node)?;
         let what = format!(
@@ -134,8 +136,9 @@ impl Service {
         Some(Problem::new(NOT_RUNNING, what, next))
     }
 
-    /// What is wrong when a group that is to run has come to rest, and does not run, or not where somebody has sent it. The change
-    /// stands at this position, and this node's copy was at `known` when it asked for it.
+    /// Returns an error if a group that should run has settled without running, or on a node other
+    /// than the requested one. `at` is the change's position, and `known` is the local replica's
+    /// position when the change was requested.
     pub(super) fn has_missed(&self, goal: &Goal, known: Position, at: Position) -> Option<Problem> {
         let (group, to) = match goal {
             Goal::Settled(group) => (group, None),
@@ -187,7 +190,7 @@ impl Service {
         })
     }
 
-    /// Why the group is not on the node to which the change at this position has sent it.
+    /// Explains why the group is not on the node to which the change at `at` moved it.
     fn turned_away(&self, group: &str, to: &str, standing: &Standing, at: Position) -> String {
         let above = format!("groups/{group}");
         let records = self.node.copy().records_after(at).into_iter().flatten();
@@ -217,7 +220,8 @@ fn effects(change: &Transaction) -> &[Effect] {
     }
 }
 
-/// The node to which this change sends the group. One on the quorum disk goes where that goes.
+/// Returns the node to which this change moves the group. A group on the quorum disk follows that
+/// disk.
 fn sent_to<'a>(change: &'a Transaction, group: &str) -> Option<&'a str> {
     let target = format!("groups/{group}/target");
     effects(change).iter().find_map(|effect| match effect {
@@ -228,7 +232,8 @@ fn sent_to<'a>(change: &'a Transaction, group: &str) -> Option<&'a str> {
     })
 }
 
-/// Does this change send the group below this key anywhere but to that node?
+/// Returns whether this change moves the group with the key prefix `above` anywhere but to node
+/// `to`.
 fn leads_elsewhere(change: &Transaction, above: &str, to: &str) -> bool {
     let effects = effects(change).iter();
     let mut about = effects.filter_map(|effect| match effect {

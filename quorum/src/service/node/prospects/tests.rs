@@ -15,7 +15,7 @@ fn new(name: &str, kind: &str, settings: &[(&str, &str)]) -> NewResource {
     }
 }
 
-/// A cluster with a group that has one program, and the container of another one.
+/// Returns a cluster whose group has a program, and a command that starts a Docker container.
 fn views() -> Views {
     let values = [
         ("groups/web/wanted", Value::from(true)),

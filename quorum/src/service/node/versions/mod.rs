@@ -37,7 +37,7 @@ struct AnyRequest {}
 pub(super) struct Reports {
     own: Report,
     peers: BTreeMap<NodeNumber, Report>,
-    /// The peers that have the present `own`, each with the start of its service that got it.
+    /// The peers that have the current `own`, each with the incarnation that received it.
     sent: BTreeMap<NodeNumber, Life>,
 }
 
@@ -58,7 +58,8 @@ impl Reports {
         self.sent.clear();
     }
 
-    /// The previous connection to this peer may have lost the report.
+    /// Schedules the report to be resent, because the previous connection to this peer may have
+    /// lost it.
     pub(super) fn reconnected(&mut self, peer: NodeNumber) {
         self.sent.remove(&peer);
     }
@@ -70,8 +71,8 @@ impl Reports {
 }
 
 impl Service {
-    /// Sends this node's report to a peer that was just heard, unless it has the report or would
-    /// not understand it.
+    /// Sends this node's report to a peer whose heartbeat has just arrived, unless the peer already
+    /// has the report or would not understand it.
     pub(super) fn report_version(&mut self, peer: NodeNumber, life: Life, level: Level) {
         if level < Level::TWO {
             self.versions.peers.remove(&peer);
@@ -128,8 +129,9 @@ impl Service {
         troubles.collect()
     }
 
-    /// The change that `cluster upgrade` asks for, or `None` for any other request. The owner
-    /// checks the nodes again; only this check knows the witnesses, or an owner of level 1.
+    /// Returns the change that `cluster upgrade` asks for, or `None` for any other request. The
+    /// owner checks the nodes again, but only this check covers the witnesses and an owner of level
+    /// 1.
     pub(super) fn change_of_level(&self, ask: &Ask) -> Option<Result<Verb, Problem>> {
         ask.is::<UpgradeCluster>().then(|| {
             let request: UpgradeCluster = ask.read()?;

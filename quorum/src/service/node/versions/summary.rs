@@ -32,7 +32,7 @@ pub(super) fn of(level: Level, machines: Vec<MachineVersion>) -> Versions {
     }
 }
 
-/// The first machine that keeps the cluster from the newest level.
+/// Returns a note about the first machine that blocks the upgrade to the newest level.
 pub(super) fn obstacle(machines: &[MachineVersion]) -> Option<VersionNote> {
     machines.iter().find_map(|machine| {
         let name = &machine.name;

@@ -23,7 +23,7 @@ fn now() -> Now {
     }
 }
 
-/// A cluster with as many groups as there may be.
+/// Returns a cluster with the maximum number of groups.
 fn database() -> Database {
     let mut values: Vec<(String, Value)> = vec![
         ("cluster/name".into(), "alpha".into()),
@@ -39,7 +39,7 @@ fn database() -> Database {
             (format!("{above}/resources/main/kind"), "command".into()),
         ]);
     }
-    // An earlier version accepted this.
+    // An earlier version accepted this resource type.
     values.extend([
         ("groups/g0/node".into(), "b".into()),
         (
@@ -98,7 +98,8 @@ fn seat() -> Seat {
     serde_json::from_value(seat).unwrap()
 }
 
-/// What the service reads of its database is read once, when it changes. Whoever looks at 1024 groups reads none of them again.
+/// The service parses each database object once, when it changes. A status of 1024 groups parses
+/// none of them again.
 #[test]
 fn a_look_at_a_large_cluster_reads_nothing_anew() {
     let node = node();
@@ -116,7 +117,8 @@ fn a_look_at_a_large_cluster_reads_nothing_anew() {
     assert_eq!(objects_read(), before);
 }
 
-/// The planner is asked again and again what would come next, and each time only what has changed is read.
+/// A forecast calls the planner repeatedly, and each call parses only the objects that have
+/// changed.
 #[test]
 fn a_forecast_for_a_large_cluster_reads_what_would_change() {
     let picture = node().picture();

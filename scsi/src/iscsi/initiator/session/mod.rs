@@ -1,15 +1,18 @@
-//! A session in full feature phase, pure: commands to PDUs, PDUs to what came of the commands.
+//! A session in full feature phase, as a pure state machine: turns commands into PDUs, and PDUs
+//! into results.
 //!
 //! ```text
-//!   command ──► Request…              Response ──► Data, R2T answered, Ended
-//!   abandon ──► ABORT TASK            its late answers are taken and dropped
+//!   command ──► Request…              Response ──► Data, R2T served, Ended
+//!   abandon ──► ABORT TASK            late responses to the task are discarded
 //! ```
 //!
 //! Invariants:
-//! * one task of the caller's at a time; what it gave up ([`Session::abandon`]) is remembered until the target
-//!   has ended it, at most [`ABANDONED_MAX`] tasks, and never touches a later caller's data;
-//! * data is taken only in order, within what was asked for; anything else ends the session;
-//! * no more is sent than the command window and the agreed lengths allow.
+//! * The caller has one task at a time. Up to [`ABANDONED_MAX`] abandoned tasks
+//!   ([`Session::abandon`]) are tracked until the target completes them, and never touch a later
+//!   caller's data.
+//! * Data is accepted only in order and within the requested length. Anything else terminates the
+//!   session.
+//! * Requests never exceed the command window or the negotiated lengths.
 
 use super::login::LoggedIn;
 use crate::iscsi::negotiation::Parameters;
@@ -22,45 +25,45 @@ use crate::iscsi::serial::Serial;
 use crate::wire::cdb::Cdb;
 use crate::wire::status::Status;
 
-/// How many tasks may have been given up and not been ended by the target. A target that ends none of
-/// so many is as good as gone.
+/// Maximum number of abandoned tasks that the target has not completed. At this limit the target is
+/// considered dead.
 pub const ABANDONED_MAX: usize = 8;
 
 /// The data phase of a command, without the data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Direction {
-    /// None.
+    /// No data transfer.
     None,
-    /// To the initiator, at most so many bytes.
+    /// At most this many bytes to the initiator.
     In(u32),
-    /// To the target, so many bytes.
+    /// This many bytes to the target.
     Out(u32),
 }
 
-/// What came of a response.
+/// The result of handling a response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
     /// Nothing that concerns the caller.
     Nothing,
-    /// Data of the caller's command, that belongs here.
+    /// Data has arrived for the caller's command.
     Data {
-        /// Where.
+        /// The byte offset in the caller's buffer.
         offset: usize,
-        /// What.
+        /// The received bytes.
         data: Vec<u8>,
-        /// The command ended with it, with this SAM status.
+        /// The SAM status, if this PDU also completed the command.
         last: Option<Status>,
     },
-    /// The caller's command ended.
+    /// The caller's command completed.
     Ended {
         /// The SAM status.
         status: Status,
-        /// Sense data, as it came.
+        /// The raw sense data.
         sense: Vec<u8>,
-        /// How many bytes moved.
+        /// Number of bytes transferred.
         transferred: usize,
     },
-    /// The target did not take the caller's command or function.
+    /// The target rejected the caller's command or task management function.
     Rejected(RejectReason),
     /// The target failed the command without a SAM status.
     TargetFailure(u8),
@@ -74,18 +77,18 @@ pub enum Event {
     Ending,
 }
 
-/// The target broke the protocol; the session is of no more use.
+/// A protocol violation by the target, which makes the session unusable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the target broke the protocol: {0}")]
 pub struct Broken(pub &'static str);
 
-/// What the caller waits for.
+/// The caller's outstanding request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Waiting {
     Command {
         tag: u32,
         direction: Direction,
-        /// Data that has come, or that has been asked for.
+        /// Number of bytes received or sent so far.
         moved: u32,
         data_sn: u32,
     },
@@ -97,12 +100,12 @@ enum Waiting {
     },
 }
 
-/// What the caller gave up, until the target has ended it.
+/// A request that the caller has abandoned and the target has not completed yet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Abandoned {
-    /// The task, function or logout.
+    /// The tag of the task, function or logout.
     tag: u32,
-    /// The function that was sent to end it.
+    /// The tag of the ABORT TASK sent for the request.
     aborted_by: Option<u32>,
 }
 
@@ -121,7 +124,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// The session that a login ended with.
+    /// Creates a session from a completed login.
     #[must_use]
     pub fn new(logged_in: &LoggedIn, lun: Lun) -> Self {
         Self {
@@ -137,13 +140,13 @@ impl Session {
         }
     }
 
-    /// Does the target take another command now?
+    /// Returns whether the target can accept another command.
     #[must_use]
     pub fn is_window_open(&self) -> bool {
         !self.max_cmd_sn.is_before(self.cmd_sn)
     }
 
-    /// Has so much been given up that the target is as good as gone?
+    /// Returns whether enough tasks have been abandoned to consider the target dead.
     #[must_use]
     pub const fn is_clogged(&self) -> bool {
         self.abandoned.len() >= ABANDONED_MAX
@@ -158,10 +161,10 @@ impl Session {
         tag
     }
 
-    /// Starts a command. `data` is what goes out, and is kept by the caller for R2Ts.
+    /// Starts a command. The caller must keep the outgoing `data` for later R2Ts.
     ///
     /// # Panics
-    /// When a task is under way, or the window is closed: the caller looks first.
+    /// Panics if a task is in progress or the window is closed. The caller must check first.
     pub fn command(
         &mut self,
         cdb: &Cdb,
@@ -216,7 +219,7 @@ impl Session {
         });
     }
 
-    /// Sends this part of the data, in segments that the target takes.
+    /// Sends `part` of the data, in segments of at most the negotiated size.
     fn send_data(
         &self,
         task_tag: u32,
@@ -248,7 +251,7 @@ impl Session {
     /// Starts a task management function.
     ///
     /// # Panics
-    /// When a task is under way.
+    /// Panics if a task is in progress.
     pub fn function(&mut self, function: TaskFunction, mut send: impl FnMut(Request)) {
         assert!(self.waiting.is_none(), "one task at a time");
         let tag = self.tag();
@@ -258,7 +261,7 @@ impl Session {
 
     fn task_request(&self, function: TaskFunction, task_tag: u32, referenced: u32) -> Request {
         Request::Task(TaskRequest {
-            // At once, also when the window is closed by what is to be aborted.
+            // Immediate, because the task to abort may have closed the window.
             immediate: true,
             function,
             lun: match function {
@@ -278,7 +281,8 @@ impl Session {
         })
     }
 
-    /// The caller waits no longer. A command is asked to be aborted; whether it took effect stays unknown.
+    /// Stops waiting for the outstanding request. For a command, sends ABORT TASK; whether the
+    /// command took effect stays unknown.
     pub fn abandon(&mut self, mut send: impl FnMut(Request)) {
         match self.waiting.take() {
             Some(Waiting::Command { tag, .. }) => {
@@ -289,7 +293,7 @@ impl Session {
                 });
                 let mut request = self.task_request(TaskFunction::AbortTask, abort, tag);
                 if let Request::Task(task) = &mut request {
-                    // The command was the last one that was counted.
+                    // The command used the previous CmdSN.
                     task.ref_cmd_sn = self.cmd_sn.plus(u32::MAX);
                 }
                 send(request);
@@ -318,7 +322,7 @@ impl Session {
         self.waiting = Some(Waiting::Logout { tag });
     }
 
-    /// Sends a ping, unless one is not answered yet. Says whether it was sent.
+    /// Sends a ping unless one is outstanding. Returns whether a ping was sent.
     pub fn ping(&mut self, mut send: impl FnMut(Request)) -> bool {
         if self.ping.is_some() {
             return false;
@@ -341,7 +345,7 @@ impl Session {
         })
     }
 
-    /// Takes what the target sent. `data_out` is the data of the caller's command.
+    /// Handles a PDU from the target. `data_out` is the data of the caller's command.
     ///
     /// # Errors
     /// [`Broken`].
@@ -374,11 +378,12 @@ impl Session {
     }
 
     fn count(&mut self, counters: Counters, counts: bool) {
-        // With one connection and no recovery a StatSN cannot be missing, only said wrongly: it is followed.
+        // With one connection and no error recovery, a StatSN can be wrong but never lost, so adopt
+        // the target's value.
         if counts {
             self.exp_stat_sn = counters.stat_sn.next();
         }
-        // RFC 7143 4.2.2.1: a window that ends before it begins is to be ignored, as is one that shrinks.
+        // RFC 7143 4.2.2.1: ignore a window that ends before it begins, or that shrinks.
         let sound = !counters
             .max_cmd_sn
             .is_before(counters.exp_cmd_sn.plus(u32::MAX));
@@ -415,7 +420,7 @@ impl Session {
         })
     }
 
-    /// A response to what the caller no longer waits for.
+    /// Handles a response that the caller is not waiting for.
     fn stray(&mut self, tag: u32) -> Result<Event, Broken> {
         if self.is_abandoned(tag) {
             self.abandoned.retain(|one| one.tag != tag);
@@ -507,7 +512,7 @@ impl Session {
         Ok(Event::Nothing)
     }
 
-    /// An R2T of what was given up gets no data: its abortion is under way.
+    /// Ignores an R2T for an abandoned task, which is already being aborted.
     fn stray_r2t(&self, tag: u32) -> Result<Event, Broken> {
         if self.is_abandoned(tag) {
             Ok(Event::Nothing)
@@ -565,14 +570,15 @@ impl Session {
             AsyncEvent::LogoutRequest { .. }
             | AsyncEvent::ConnectionDropped { .. }
             | AsyncEvent::SessionDropped
-            // Nothing of ours can be negotiated anew; a target that insists logs us out (RFC 7143 11.9.1).
+            // Renegotiation is unsupported. A target that insists logs us out (RFC 7143 11.9.1).
             | AsyncEvent::Negotiate => Event::Ending,
             AsyncEvent::Scsi(_) | AsyncEvent::Other(_) => Event::Nothing,
         }
     }
 }
 
-/// How many bytes moved: of data that came, those that came; of data that went, what the target says.
+/// Returns the number of bytes transferred: as received for a read, and as reported by the target
+/// for a write.
 fn transferred(direction: Direction, moved: u32, residual: Residual) -> usize {
     (match direction {
         Direction::None => 0,

@@ -1,4 +1,4 @@
-//! A session against a target that the test plays, honestly and not.
+//! Tests a session against simulated targets, both conforming and misbehaving.
 
 use super::*;
 use crate::iscsi::pdu::{Digests, HEADER_BYTES, LogoutResponse, TaskResponse};
@@ -17,7 +17,7 @@ fn session(parameters: Parameters) -> Session {
     Session::new(&logged_in, Lun::default())
 }
 
-/// Room for four more commands.
+/// Returns counters with a window of four more commands.
 fn counters() -> Counters {
     Counters {
         stat_sn: Serial(1),
@@ -34,7 +34,7 @@ fn start(session: &mut Session, cdb: &[u8], direction: Direction, data: &[u8]) -
     sent
 }
 
-/// What comes of a response, and what is sent for it.
+/// Handles a response, and returns the event and the requests sent.
 fn take(
     session: &mut Session,
     response: Response,
@@ -313,7 +313,7 @@ proptest! {
             let mut bytes = header.to_vec();
             (bytes[0], bytes[4]) = (OPCODES[opcode], 0);
             bytes[5..8].copy_from_slice(&u32::try_from(length).unwrap().to_be_bytes()[1..]);
-            // Often the right task, the right place.
+            // Use a valid task tag and offset most of the time.
             if header[1] % 3 != 0 {
                 bytes[16..20].copy_from_slice(&[0, 0, 0, 1]);
                 bytes[36..44].fill(0);

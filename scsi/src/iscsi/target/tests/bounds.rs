@@ -1,4 +1,4 @@
-//! Whatever comes, and whoever is slow: bounded, and nobody else's trouble.
+//! Tests that bad input and slow clients use bounded resources and do not affect other clients.
 
 use super::super::portal::{CONNECTIONS_MAX, SESSIONS_MAX};
 use super::*;
@@ -22,7 +22,7 @@ fn there_is_room_for_so_many_sessions_and_connections_and_no_more() {
         .collect();
     assert_eq!(world.target.accept(world.now, Vec::new(), [0; 32]), None);
     assert_eq!(world.run(&mut sessions[0], &[0; 6]), "29/01");
-    // Who connects and says nothing makes room again.
+    // Connections that never log in time out and free their slots.
     for _ in 0..10 {
         world.pass(SECOND);
     }
@@ -51,7 +51,7 @@ fn a_silent_client_is_asked_once_and_then_given_up() {
 fn a_client_that_takes_nothing_is_not_listened_to_and_then_given_up() {
     let mut world = World::new();
     let mut client = world.session("a", 1);
-    // 8 MiB of answers are asked for; some are made, the rest wait to be read.
+    // Request 8 MiB. Only some responses are generated; the rest wait until the client reads.
     for _ in 0..32 {
         let request = command(
             &mut client,
@@ -143,7 +143,7 @@ proptest! {
         let mut world = World::new();
         let mut client = if logged_in { world.session("a", 1) } else { world.connect() };
         for (at, part) in parts.iter().enumerate() {
-            // Half of them begin like a PDU that is expected.
+            // Give half of the parts a plausible PDU header.
             let mut bytes = part.clone();
             if at % 2 == 0 && bytes.len() >= 8 {
                 bytes[0] &= 0x47;

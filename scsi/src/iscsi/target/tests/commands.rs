@@ -1,9 +1,9 @@
-//! Data, their ways and their order; what reaches the medium.
+//! Tests data transfer modes, data ordering, and what reaches the medium.
 
 use super::*;
 use crate::iscsi::pdu::Residual;
 
-/// Data of so many blocks, each byte of a block its number.
+/// Returns `count` blocks, each filled with its one-based number.
 fn blocks(count: u8) -> Vec<u8> {
     (1..=count).flat_map(|number| [number; 512]).collect()
 }
@@ -21,7 +21,7 @@ fn data_come_with_the_command_unasked_or_asked_for() {
     let mut client = world.session("a", 1);
     assert_eq!(world.write(&mut client, &write10(0, 1), &blocks(1)), "GOOD");
 
-    // One block with the command, one unasked behind it.
+    // One immediate block, then one unsolicited block.
     let data = blocks(2);
     let mut request = partial(&mut client, &write10(1, 2), &data[..512], 1024, 0);
     if let Request::ScsiCommand(command) = &mut request {
@@ -31,7 +31,7 @@ fn data_come_with_the_command_unasked_or_asked_for() {
     let rest = data_out(&client, NO_TAG, 512, 0, &data[512..]);
     assert_eq!(word(&world.send(&mut client, &rest)), "GOOD");
 
-    // One block with the command, two asked for.
+    // One immediate block, then two solicited blocks.
     let data = blocks(3);
     let request = partial(&mut client, &write10(3, 3), &data[..512], 1536, 0);
     let asked = world.send(&mut client, &request);
@@ -82,7 +82,7 @@ fn a_refused_write_is_refused_before_its_data_and_what_still_comes_is_dropped() 
 
 #[test]
 fn data_out_of_order_end_their_command_and_reach_nothing() {
-    // offset, DataSN, transfer tag that is right plus, bytes
+    // (offset, DataSN, error added to the transfer tag, length)
     for (offset, data_sn, tag, bytes) in [
         (512, 0, 0, 512),
         (0, 1, 0, 512),
@@ -122,7 +122,7 @@ fn preempt_and_abort_takes_a_write_whose_data_are_on_their_way() {
 
 #[test]
 fn each_function_takes_the_tasks_that_are_its_own() {
-    // function, is one's own write gone, is the other's, what the other then meets
+    // (function, own write aborted, other's write aborted, other's next status)
     for (function, own_gone, other_gone, attention) in [
         (TaskFunction::AbortTask, true, false, "GOOD"),
         (TaskFunction::AbortTaskSet, true, false, "GOOD"),
@@ -248,7 +248,7 @@ fn a_registration_with_aptpl_is_kept_before_it_is_answered() {
     };
     let mut client = again.session("a", 1);
     assert_eq!(again.run(&mut client, &READ_KEYS), "16 bytes");
-    // Switched off again, that is kept too.
+    // Turning APTPL off is persisted too.
     assert_eq!(again.register(&mut client, 7, false), "GOOD");
     let off = again.target.backend().store().kept.last().unwrap().clone();
     assert!(!LogicalUnit::from_image(&off).unwrap().aptpl());

@@ -1,4 +1,4 @@
-//! The faults of a schedule.
+//! Tests scheduled faults.
 
 use super::*;
 
@@ -10,7 +10,7 @@ fn a_delayed_command_is_answered_later() {
     let mut client = world.session("a", 1);
     assert_eq!(world.write(&mut client, &write10(0, 1), &[3; 512]), "");
     assert_eq!(world.block(0), [3; 512]);
-    // Others need not wait.
+    // Other commands are not delayed.
     assert_eq!(world.run(&mut client, &TUR), "GOOD");
     world.pass(Duration::from_millis(299));
     assert_eq!(word(&world.take(&mut client)), "");

@@ -1,4 +1,4 @@
-//! Who is let in.
+//! Tests login and access control.
 
 use super::*;
 use crate::iscsi::chap::{self, Algorithm, Secret};
@@ -71,7 +71,7 @@ fn with_secrets_nobody_skips_the_proof() {
     assert_eq!(word(&responses), "login authentication failed");
 }
 
-/// A login with CHAP up to the proof, which is `prove(id, challenge)`; the answer to it.
+/// Runs a CHAP login with `prove(id, challenge)` as the proof, and returns the target's response.
 fn prove(prove: impl Fn(u8, &[u8]) -> String) -> LoginResponse {
     let mut world = World::with(with_chap(), "", MemoryStore::default());
     let mut client = world.connect();

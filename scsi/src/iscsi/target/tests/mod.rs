@@ -1,4 +1,4 @@
-//! The target as clients see it: PDUs in, PDUs out, on a clock that the test turns.
+//! Tests the target at the PDU level, on a virtual clock.
 
 mod bounds;
 mod commands;
@@ -21,7 +21,7 @@ use std::time::Duration;
 
 const NAME: &str = "iqn.2026-01.test:disk";
 
-/// Blocks in memory, and every state that was to be kept.
+/// An in-memory store that records every persisted state.
 #[derive(Debug, Default)]
 struct MemoryStore {
     media: MemoryMedia,
@@ -114,13 +114,13 @@ impl World {
         }
     }
 
-    /// Sends bytes, and takes what is answered.
+    /// Sends raw bytes and returns the responses.
     fn bytes(&mut self, client: &mut Client, bytes: &[u8]) -> Vec<Response> {
         self.target.receive(self.now, client.id, bytes);
         self.take(client)
     }
 
-    /// Takes what is to be sent to the client.
+    /// Drains and parses the output queued for the client.
     fn take(&mut self, client: &mut Client) -> Vec<Response> {
         loop {
             let out = self.target.out(client.id).to_vec();
@@ -143,14 +143,14 @@ impl World {
         self.bytes(client, &bytes)
     }
 
-    /// Does the target close the connection?
+    /// Returns whether the target is closing the connection.
     fn closes(&self, client: &Client) -> bool {
         self.target
             .connections()
             .any(|(id, interest)| id == client.id && interest.close)
     }
 
-    /// Lets time pass.
+    /// Advances the clock.
     fn pass(&mut self, span: Duration) {
         self.now += span;
         self.target.tick(self.now);
@@ -165,7 +165,7 @@ impl World {
         response.clone()
     }
 
-    /// A session of this initiator, its power-on attention taken.
+    /// Opens a session and consumes its power-on unit attention.
     fn session(&mut self, initiator: &str, isid: u8) -> Client {
         let mut client = self.fresh_session(initiator, isid);
         assert_eq!(self.run(&mut client, &[0; 6]), "29/01");
@@ -181,13 +181,13 @@ impl World {
         client
     }
 
-    /// A command without data out; its answer in a word.
+    /// Runs a command without Data-Out, and summarises the response.
     fn run(&mut self, client: &mut Client, cdb: &[u8]) -> String {
         let request = command(client, cdb, &[], 4096);
         word(&self.send(client, &request))
     }
 
-    /// A command whose data travel with it.
+    /// Runs a command with immediate data.
     fn write(&mut self, client: &mut Client, cdb: &[u8], data: &[u8]) -> String {
         let request = command(client, cdb, data, 0);
         word(&self.send(client, &request))
@@ -235,7 +235,7 @@ const fn write10(lba: u8, blocks: u8) -> [u8; 10] {
     [0x2a, 0, 0, 0, 0, lba, 0, 0, blocks, 0]
 }
 
-/// PREEMPT AND ABORT by this key of that one.
+/// Builds a PREEMPT AND ABORT of `victim` by `key`.
 fn preempt_and_abort(key: u8, victim: u8) -> ([u8; 10], [u8; 24]) {
     let mut list = [0; 24];
     (list[7], list[15]) = (key, victim);
@@ -261,7 +261,7 @@ fn command(client: &mut Client, cdb: &[u8], data: &[u8], room: u32) -> Request {
     partial(client, cdb, data, expected, room)
 }
 
-/// A command of which this data travel with it, and more follow if it expects more.
+/// Builds a command with immediate `data`. More data must follow if `expected` is larger.
 fn partial(client: &mut Client, cdb: &[u8], data: &[u8], expected: u32, room: u32) -> Request {
     let mut padded = cdb.to_vec();
     padded.resize(16, 0);
@@ -293,7 +293,7 @@ fn data_out(client: &Client, transfer_tag: u32, offset: u32, data_sn: u32, data:
     })
 }
 
-/// What came back, in a word: a status, a sense code, a task answer, how much data.
+/// Summarises each response as a status, sense code, task response or data length.
 fn word(responses: &[Response]) -> String {
     let words: Vec<String> = responses
         .iter()

@@ -1,4 +1,4 @@
-//! A nexus is a name and an ISID; sessions come and go.
+//! Tests session lifetimes. A nexus, identified by name and ISID, outlives its sessions.
 
 use super::*;
 use crate::iscsi::pdu::{LogoutReason, LogoutRequest, NopOut};

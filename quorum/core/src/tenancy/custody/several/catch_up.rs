@@ -10,8 +10,8 @@
 use crate::database::Database;
 use crate::update::Record;
 
-/// The records among `known` that lead from `log` to `base`. Returns `None` if some are missing, or
-/// if they are larger than the database.
+/// Returns the records in `known` that lead from `log` to `base`, or `None` if some are missing or
+/// they are larger than the database.
 pub(super) fn missing_records<'a>(
     mut log: Database,
     base: &Database,

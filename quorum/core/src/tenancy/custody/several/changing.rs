@@ -1,11 +1,12 @@
-//! How the set of quorum disks becomes another one, and what the owner reports of its disks.
+//! Changes the set of quorum disks, and records which disks respond to the owner.
 //!
 //! ```text
-//!   wanted ──every added disk has the whole log──► "old and new" ──done, in this owner's epoch──► "new"
+//!   wanted ──added disks have the whole log──► "old and new" ──committed in this epoch──► "new"
 //! ```
 //!
-//! Between the two records both sets count. The owner goes by its copy, which has only what is done; so a new owner that finds a change
-//! under way completes it by the same rule.
+//! Between the two records, both sets need a majority. The owner acts on its replica, which
+//! contains only committed records, so a new owner that finds a change in progress completes it by
+//! the same rule.
 
 use super::super::link::Link;
 use super::Several;
@@ -14,17 +15,20 @@ use crate::change::Verb;
 use crate::views::{DiskPlace, DiskSet};
 use std::time::Duration;
 
-/// A spare takes the place of a disk that has not responded for this long.
+/// How long a disk must be unresponsive before a spare replaces it.
 const SPARE_AFTER: Duration = Duration::from_mins(1);
 
-/// A disk that an owner has not had yet is reported after this many challenge waits: it may need two to take it.
+/// Number of challenge waits after which a disk that the owner has not held yet is reported as
+/// unresponsive. Taking a disk may need two.
 const SILENT_AFTER_WAITS: u32 = 3;
 
-/// Do all nodes know that the cluster has a set? One that does not would take the first disk for all there is.
+/// Tracks whether all nodes know that the cluster has a set. A node that does not would treat the
+/// first disk as the only one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Announcement {
     None,
-    /// When the request with this ticket is everywhere, no node acts by an older copy.
+    /// Waiting for the request with this ticket to be applied everywhere. After that, no node acts
+    /// on an older replica.
     Asked(u64),
     Everywhere,
 }
@@ -36,7 +40,7 @@ impl Several {
         }
     }
 
-    /// Orders the next step, if one is due.
+    /// Orders the next change to the set, if one is due.
     pub(super) fn change(&mut self, link: &mut Link<'_>) {
         let orders = self.term.as_ref().is_some_and(|term| !term.parks);
         if !orders || self.writing.is_none() || !link.node.has_begun() {
@@ -100,7 +104,8 @@ impl Several {
         Some((set, reason))
     }
 
-    /// Only the owner knows which disks take its records. In the database every node finds it.
+    /// Records unresponsive disks in the database for all nodes to see. Only the owner knows which
+    /// disks accept its records.
     fn note_silence(&self, link: &Link<'_>) -> Option<(DiskSet, String)> {
         let known = &self.known.set;
         if known.silent.is_empty() && self.disks.iter().all(Disk::is_current) {
@@ -137,7 +142,8 @@ impl Several {
         Some((set, news.join("; ")))
     }
 
-    /// The disk that is replaced becomes the spare, should it come back.
+    /// Replaces a lost disk with a spare. The replaced disk becomes the spare in case it comes
+    /// back.
     fn use_spare(&self, link: &Link<'_>) -> Option<(DiskSet, String)> {
         let known = &self.known.set;
         if known.spares.is_empty() || !known.wanted.is_empty() {

@@ -1,7 +1,8 @@
-//! Which log counts, and so which set of disks.
+//! Chooses the authoritative log, and with it the set of disks.
 //!
-//! From the highest position down, the first log counts for which this holds: the disks whose logs are not ahead of it are a majority
-//! of the set in its last record. What a node remembers only tells it where to look.
+//! Logs are considered from the highest position down. A log is chosen if the disks that are not
+//! ahead of it form a majority of the set in its last record. The set that a node remembers is only
+//! a hint for finding the disks.
 
 use super::super::LastSet;
 use super::super::guards::Guard;
@@ -11,7 +12,7 @@ use super::disk::Disk;
 use crate::ids::{DiskSince, Position};
 use crate::views::{DiskSet, Views};
 
-/// A set, and the state of the database that names it.
+/// A set of disks, and the version of the database that names it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::tenancy::custody) struct Lead {
     pub(in crate::tenancy::custody) set: DiskSet,
@@ -20,7 +21,7 @@ pub(in crate::tenancy::custody) struct Lead {
 }
 
 impl Lead {
-    /// None when the cluster has a single disk by these views.
+    /// Returns the set in `views`, or `None` if the cluster has a single disk.
     pub(in crate::tenancy::custody) fn of(views: &Views, position: Position) -> Option<Self> {
         Some(Self {
             set: views.cluster.disks.clone()?,
@@ -29,7 +30,7 @@ impl Lead {
         })
     }
 
-    /// A recovery counts for more than any position from before it.
+    /// Returns the sort key. A recovery outranks any position from before it.
     pub(super) const fn rank(&self) -> (DiskSince, Position) {
         (self.since, self.position)
     }
@@ -45,21 +46,21 @@ impl From<LastSet> for Lead {
     }
 }
 
-/// What one disk says.
+/// The position and the set that one disk's log contains.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Vote<'a> {
     pub(super) wwid: &'a str,
     pub(super) position: Position,
-    /// None: a log from before the cluster had a set.
+    /// The set in the log, or `None` if the log predates the cluster's set.
     pub(super) set: Option<&'a DiskSet>,
 }
 
-/// Do these disks decide for this set?
+/// Returns whether the disks for which `has` is true form a quorum of `set`.
 pub(super) fn decides(link: &Link<'_>, set: &DiskSet, has: impl Fn(&str) -> bool) -> bool {
     agreed(link, set, |wwid| has(wwid).then_some(())).is_some()
 }
 
-/// The highest value that the deciding disks of this set have reached.
+/// Returns the highest value that a quorum of `set` has reached.
 pub(super) fn agreed<T: Ord + Copy>(
     link: &Link<'_>,
     set: &DiskSet,
@@ -73,7 +74,7 @@ pub(super) fn agreed<T: Ord + Copy>(
 }
 
 impl Several {
-    /// The vote of this disk by its log as it was last read; none when it has none.
+    /// Returns the disk's vote according to its log as last read, or `None` if it has no vote.
     pub(super) fn vote<'a>(&self, link: &Link<'_>, disk: &'a Disk) -> Option<Vote<'a>> {
         let log = &disk.seen.as_ref()?.database;
         let (cluster, position) = (&log.views().cluster, log.position());
@@ -89,7 +90,7 @@ impl Several {
         })
     }
 
-    /// The vote whose log counts, if these decide anything.
+    /// Returns the vote with the authoritative log, or `None` if the votes form no quorum.
     pub(super) fn choose<'a>(&self, link: &Link<'_>, mut votes: Vec<Vote<'a>>) -> Option<Vote<'a>> {
         let by_epoch = link.stands(Guard::HighestLogCounts);
         let rank = |vote: &Vote<'_>| {
@@ -102,7 +103,8 @@ impl Several {
                 let mut votes = votes.iter();
                 votes.any(|vote| vote.wwid == wwid && rank(vote) <= rank(candidate))
             };
-            // Disks that are behind this node's copy may have been restored from a backup, with a set that was left long ago.
+            // Disks that are behind this node's replica may have been restored from a backup, and
+            // may name a long obsolete set.
             let copy = link.node.copy().position();
             let set_of_copy = link.node.views().cluster.disks.as_ref();
             let ahead = set_of_copy.filter(|_| copy > candidate.position);

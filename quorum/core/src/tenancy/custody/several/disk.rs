@@ -1,4 +1,5 @@
-//! Where one disk of a set stands for this node: whether it is found, whether it is held, and what its log is used for.
+//! This node's state for one disk of a set: whether the disk is found, whether it is held, and how
+//! its log is used.
 
 use super::super::io::{ArbiterOrder, Hold, LogJob, LogState, Report, Slot};
 use super::super::link::{Link, Wish};
@@ -8,58 +9,60 @@ use crate::ids::{Epoch, NodeNumber, Position};
 use crate::update::Record;
 use crate::views::DiskPlace;
 
-/// Does this host have a way to the disk?
+/// Whether this host has a path to the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Reach {
-    /// It is looked for again then.
+    /// The disk was not found. The search is repeated at this time.
     Missing(Instant),
     Sought,
     Found,
 }
 
-/// How far its reservation is.
+/// The state of this node's reservation of the disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Stand {
     Outside,
-    /// This node's key has survived the wait, or the disk was handed over. It counts until then unless it is repeated.
+    /// This node's key has survived the challenge wait, or the disk was handed over. Expires at
+    /// this time unless renewed.
     Ready(Instant),
-    /// The arbiter may take it; that is given up then.
+    /// The arbiter may take the disk. The attempt is abandoned at this time.
     Permitted(Instant),
-    /// The take was answered, and the first clean round has not come yet.
+    /// The disk has responded to the take, but the first clean round is still pending.
     Taken(Instant),
     Held {
         hold: Hold,
         is_settled: bool,
     },
-    /// The mark of a hand-over is on its way.
+    /// The hand-over mark is being sent.
     Parking,
     Parked,
 }
 
-/// What its log is used for.
+/// How the disk's log is being used.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Log {
     Closed,
-    /// It is claimed again after a later proof than this: without one it would fail again at once.
+    /// The log has failed. It is claimed again only after a proof newer than this, because it would
+    /// otherwise fail again immediately.
     Failed(Instant),
     Reading,
-    /// It is claimed, and [`Disk::seen`] is what it holds.
+    /// The log is claimed, and [`Disk::seen`] has its contents.
     Read,
     Written(Progress),
 }
 
-/// A disk that gets the records of this term.
+/// The replication progress of a disk that receives this term's records.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Progress {
-    /// The epoch whose claim it has acknowledged.
+    /// The epoch whose claim the disk has acknowledged.
     pub(super) claimed: Epoch,
-    /// It has been given the state that the records follow.
+    /// Whether the disk has been sent the base state that the records follow.
     pub(super) has_base: bool,
-    /// It has acknowledged everything up to there; none before it has the base.
+    /// The last position that the disk has acknowledged, or `None` until it has the base state.
     pub(super) has: Option<Position>,
-    /// A checkpoint is being stored.
+    /// Whether a checkpoint is being stored.
     pub(super) stores: bool,
-    /// It was full at this record, with this base.
+    /// The positions of the rejected record and of the base when the log was last full.
     pub(super) full: Option<(Position, Position)>,
 }
 
@@ -68,30 +71,31 @@ pub(super) struct Disk {
     pub(super) place: DiskPlace,
     pub(super) slot: Slot,
     pub(super) reach: Reach,
-    /// It is known to be this cluster's. A node that was off must not reserve a disk that has been put to another use since.
+    /// Whether the disk is known to belong to this cluster. A node that was offline must not
+    /// reserve a disk that has been repurposed since.
     pub(super) is_ours: bool,
-    /// What its arbiter was last asked for.
+    /// The intent that was last sent to the disk's arbiter.
     pub(super) asked: Wish,
     pub(super) stand: Stand,
     pub(super) log: Log,
-    /// Its log has failed during the present hold.
+    /// Whether the log has failed since the disk was taken.
     pub(super) has_failed: bool,
-    /// The claim of its log that counts.
+    /// The ticket of the current log claim.
     pub(super) ticket: u64,
-    /// What its log said when it was last read.
+    /// The log's contents when it was last read.
     pub(super) seen: Option<LogState>,
-    /// The last records of its log when that was last claimed.
+    /// The tail of the log when it was last claimed.
     pub(super) recent: Vec<Record>,
-    /// A look at its log is under way.
+    /// Whether the log is being read without a claim.
     pub(super) looks: bool,
     pub(super) looks_again_at: Instant,
-    /// The last key of another node that a network leads to, and when it was removed.
+    /// The last challenger whose key showed network connectivity, and when that key was removed.
     pub(super) challenged: Option<(NodeNumber, Instant)>,
-    /// Since when the owner cannot write to it.
+    /// When the owner became unable to write to the disk.
     pub(super) silent_since: Option<Instant>,
-    /// It has had the log of this term.
+    /// Whether the disk has been up to date at some point in this term.
     pub(super) was_current: bool,
-    /// What was last reported to be wrong with it.
+    /// The problem that was last reported for the disk.
     trouble: Option<String>,
 }
 
@@ -152,7 +156,7 @@ impl Disk {
         }
     }
 
-    /// Does it have the log of this term, but for what is on its way?
+    /// Returns whether the disk has this term's log, except for records in flight.
     pub(super) fn is_current(&self) -> bool {
         self.progress().is_some_and(|disk| disk.has.is_some())
     }
@@ -169,7 +173,7 @@ impl Disk {
         }
     }
 
-    /// How far a challenge is.
+    /// Tracks the progress of a challenge from the arbiter's events.
     pub(super) fn hear_arbiter(&mut self, link: &Link<'_>, event: &Event) {
         let (now, times) = (link.at(), link.times());
         let until = now + times.defend_interval + times.command_bound;
@@ -195,7 +199,8 @@ impl Disk {
         };
     }
 
-    /// The hold is over, and with it everything that the log has acknowledged under it.
+    /// Records that the disk is no longer held, which voids everything that its log acknowledged
+    /// while it was held.
     pub(super) fn let_go(&mut self, link: &mut Link<'_>) {
         if self.stand != Stand::Parked {
             self.stand = Stand::Outside;
@@ -211,7 +216,7 @@ impl Disk {
         }
     }
 
-    /// Its log takes nothing more from this handle.
+    /// Closes the log handle after a failure, and reports the reason.
     pub(super) fn fail(&mut self, link: &mut Link<'_>, why: String) {
         self.close(link);
         if let Some(hold) = self.hold() {
@@ -228,7 +233,7 @@ impl Disk {
         self.let_go(link);
     }
 
-    /// Reports what is wrong with it, or that nothing is, when that changes.
+    /// Reports a problem with the disk when it appears and when it is resolved.
     pub(super) fn report(&mut self, link: &mut Link<'_>, trouble: Option<String>) {
         if self.trouble.is_some() != trouble.is_some() {
             self.trouble.clone_from(&trouble);

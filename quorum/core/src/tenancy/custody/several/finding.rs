@@ -1,10 +1,11 @@
-//! Which disks a node has to do with, and what it believes of logs that it has only read.
+//! Discovers the disks of the set, and decides how far to trust logs that were read without a
+//! claim.
 //!
-//! A node that was off may know only disks that were replaced since. Their logs name their successors, so it looks at every disk that
-//! any log names, until nothing new turns up.
+//! A node that was offline may know only disks that have since been replaced. Their logs name their
+//! successors, so the node inspects every disk that any log names until it finds no new ones.
 //!
-//! One disk may have records that never were done. A copy takes a log only when a majority has all of it in the epoch that was last
-//! claimed there.
+//! A single disk may have records that were never committed. A replica accepts a log only if a
+//! majority has all of it, in the epoch that was last claimed on those disks.
 
 use super::super::guards::Guard;
 use super::super::io::{ArbiterOrder, LogState, Output};
@@ -17,14 +18,14 @@ use crate::membership::DiskNews;
 use crate::views::DiskPlace;
 use std::time::Duration;
 
-/// A disk that is not found is looked for again after this.
+/// Interval between searches for a missing disk.
 pub(super) const FIND_AGAIN: Duration = Duration::from_millis(500);
 
-/// A node has to do with at most this many disks, whatever logs say.
+/// Maximum number of disks that a node tracks, regardless of how many the logs name.
 const DISKS_MAX: usize = 32;
 
 impl Several {
-    /// Has a slot for each disk that is named, and for no other.
+    /// Maintains a slot for each named disk, and for no others.
     pub(super) fn keep_disks(&mut self, link: &mut Link<'_>) {
         self.follow_copy(link);
         if std::mem::take(&mut self.is_stale) {
@@ -52,7 +53,8 @@ impl Several {
         let Some(set) = &views.cluster.disks else {
             return;
         };
-        // A copy that is followed by a lease is current. The log that has led here may have had records that never were done.
+        // A replica that is backed by a lease is current, whereas the log that named the known set
+        // may have had uncommitted records.
         if (views.cluster.disk_since, position) < self.known.rank() && !link.acts() {
             return;
         }
@@ -103,7 +105,7 @@ impl Several {
         }
     }
 
-    /// What logs said means nothing any more: an owner has written them since.
+    /// Discards the cached contents of unclaimed logs, because an owner has written to them since.
     pub(super) fn forget_logs(&mut self) {
         let is_claimed = |disk: &Disk| matches!(disk.log, Log::Read | Log::Written(_));
         for disk in self.disks.iter_mut().filter(|disk| !is_claimed(disk)) {
@@ -111,7 +113,8 @@ impl Several {
         }
     }
 
-    /// The node hears no owner, or is one whose copy differs from those of its members.
+    /// Reads logs without claiming them. Used when no owner is reachable, or when this node is the
+    /// owner and its replica differs from those of its members.
     pub(super) fn look_at_all(&mut self, link: &mut Link<'_>) {
         if self.term.is_none() {
             return self.disks.iter_mut().for_each(|disk| look(link, disk));
@@ -143,7 +146,7 @@ impl Several {
         }
     }
 
-    /// Notes what a log says, whether it was claimed or not.
+    /// Records a log's contents, whether or not the log was claimed.
     pub(super) fn has_read(&mut self, link: &mut Link<'_>, index: usize, log: LogState) {
         let (views, position) = (log.database.views(), log.database.position());
         self.highest = self.highest.max(position.epoch);
@@ -151,7 +154,7 @@ impl Several {
             self.highest = self.highest.max(log.claimed);
         }
         if views.cluster.disk_since > self.since {
-            // Somebody has begun the cluster anew, and this node has not heard of it.
+            // The cluster was recovered without this node's knowledge.
             self.since = views.cluster.disk_since;
             self.end_term(link, DiskNews::Lost, "the cluster was recovered elsewhere");
             match Lead::of(views, position) {
@@ -163,7 +166,8 @@ impl Several {
         self.is_stale = true;
     }
 
-    /// The latest log that is ahead of this node's copy, and that every later owner will have.
+    /// Returns the latest log that is ahead of this node's replica and that every later owner will
+    /// have.
     fn surely_done(&self, link: &Link<'_>) -> Option<&LogState> {
         let copy = link.node.copy().position();
         let is_done = |disk: &&Disk| {
@@ -180,7 +184,8 @@ impl Several {
             };
             vote.set.is_some_and(|set| decides(link, set, has))
         };
-        // A node without a copy does not even know whether it may contend. It starts nothing by what it takes here.
+        // A node without a replica does not even know whether it may contend. It starts nothing
+        // based on the log that it accepts here.
         let takes_any = copy == Position::START && self.disks.iter().all(|disk| !disk.looks);
         let takes_any = takes_any || !link.stands(Guard::LooksNeedAMajority);
         let latest = |disks: &mut dyn Iterator<Item = &'_ Disk>| {

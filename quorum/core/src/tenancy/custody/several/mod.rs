@@ -1,25 +1,30 @@
-//! A set of quorum disks. Each is arbitrated and logged like a single one; a majority of them makes the owner.
+//! A set of quorum disks. Each is arbitrated and logged like a single disk, and the node that holds
+//! a majority is the owner.
 //!
 //! ```text
-//!   find ─► look ─► register ─► ready on a majority ─► take in one order ─► read the logs ─► adopt the highest one:
-//!   the node is the owner ─► claim its epoch on a majority ─► bring each disk to the adopted state ─► append to all
+//!   find ─► inspect ─► register ─► ready on a majority ─► take in a fixed order
+//!     ─► read the logs ─► adopt the highest and become the owner
+//!     ─► claim the epoch on a majority ─► bring each disk to the adopted state ─► append to all
 //! ```
 //!
-//! | file | what it decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `disk` | where one disk stands |
-//! | `finding` | which disks this node has to do with, and what it believes of logs that it has only read |
-//! | `choice` | which log counts, and so which set |
-//! | `taking` | when a disk is taken, and when it is given back |
-//! | `owning` | when the node is the owner, by which proof, and how it hands all disks over |
-//! | `writing` | what each disk is given, and when a record is done |
-//! | `changing` | how the set becomes another one; spares; which disks are reported as not responding |
+//! | `disk` | the state of one disk |
+//! | `discovery` | which disks to track, and how far to trust unclaimed logs |
+//! | `log_choice` | which log, and therefore which set, is authoritative |
+//! | `acquisition` | when a disk is taken and released |
+//! | `ownership` | when the node is the owner, its proof, and handing all disks over |
+//! | `replication` | what each disk is sent, and when a record is committed |
+//! | `reconfiguration` | changing the set, spares, and reporting unresponsive disks |
 //!
 //! Invariants:
-//! * the rights of two nodes to one disk never overlap, and any two majorities share a disk: so there is one owner at a time;
-//! * a node is told that it owns the cluster only after it has read logs that say which disks count;
-//! * what is done is on a majority, and every later owner adopts a log that has it;
-//! * while the set changes, everything that needs a majority needs one of the old set and one of the new.
+//! * Two nodes' rights to one disk never overlap, and any two majorities share a disk, so there is
+//!   one owner at a time.
+//! * A node is notified that it is the owner only after it has read logs that determine which disks
+//!   vote.
+//! * A committed record is on a majority, and every later owner adopts a log that contains it.
+//! * While the set changes, anything that needs a majority needs one in both the old and the new
+//!   set.
 
 mod catch_up;
 mod changing;
@@ -43,41 +48,43 @@ use disk::{Disk, Reach};
 use owning::Term;
 use writing::Writing;
 
-/// What the rules for a single disk leave to these.
+/// The state that single-disk mode passes to multi-disk mode.
 #[derive(Debug)]
 pub(super) struct Bequest {
-    /// What has shown that the cluster has a set.
+    /// The set whose discovery caused the switch.
     pub(super) lead: Lead,
     pub(super) wish: Wish,
-    /// The single disk, if it is held and one of the set; and whether its settle time is over.
+    /// The single disk, if it is held and belongs to the set, and whether its settle time has
+    /// passed.
     pub(super) held: Option<(Slot, Hold, bool)>,
     /// The last proof that the node was given, if it is the owner.
     pub(super) proof: Option<Instant>,
 }
 
-/// A node's disks of a set.
+/// Manages a node's set of quorum disks.
 #[derive(Debug)]
 pub(super) struct Several {
-    /// In the order in which every node takes them: by their world-wide names.
+    /// The disks, sorted by world-wide name. Every node takes them in this order.
     disks: Vec<Disk>,
-    /// The set by this node's copy, or by the log that has led here if that is later.
+    /// The set according to this node's replica, or to the log that revealed it if that log is
+    /// newer.
     known: Lead,
     /// The latest recovery that any log has shown. Logs from before it have no vote.
     since: DiskSince,
-    /// Which disks are named may have changed.
+    /// Whether the list of named disks may have changed.
     is_stale: bool,
     /// The slots that the driver was last given as voters.
     voters: Vec<Slot>,
     wish: Wish,
     term: Option<Term>,
     writing: Option<Writing>,
-    /// The node has asked for the log, and has not been given one.
+    /// Whether the node has requested the log and is still waiting for it.
     node_waits: bool,
     /// The highest epoch that this node has found or claimed on any disk.
     highest: Epoch,
     /// The last proof of this node's earlier terms.
     last_proof: Instant,
-    /// Since when it holds disks without being the owner.
+    /// When this node began to hold disks without being the owner.
     short_since: Option<Instant>,
     announcement: Announcement,
 }
@@ -121,7 +128,8 @@ impl Several {
         several
     }
 
-    /// What the node wants of its disk, if the cluster has a single one again. Then all disks of the set are left.
+    /// If the cluster has a single disk again, leaves all disks of the set and returns the node's
+    /// intent for the single disk.
     pub(super) fn hand_back(&mut self, link: &mut Link<'_>) -> Option<Wish> {
         let cluster = &link.node.views().cluster;
         let copy = (cluster.disk_since, link.node.copy().position());
@@ -143,8 +151,8 @@ impl Several {
         self.term.as_ref().map(|term| term.proof)
     }
 
-    /// Does everything that is due, one thing after the other. A step that has called the node ends it: what the node has to say
-    /// comes first.
+    /// Runs all due steps in order. Stops early if a step leaves the node with outputs, because
+    /// those must be handled first.
     pub(super) fn advance(&mut self, link: &mut Link<'_>) {
         let steps: [fn(&mut Self, &mut Link<'_>); 9] = [
             Self::keep_term,
@@ -179,7 +187,8 @@ impl Several {
                     link.arbiter(disk.slot, ArbiterOrder::LookForMark);
                 }
             }
-            // Each disk has parked when its own mark was sent, and the next round comes within a defend interval.
+            // Each disk was parked when its own mark was sent, and the next round comes within a
+            // defend interval.
             DiskOrder::Park | DiskOrder::Prove => {}
         }
     }
@@ -203,7 +212,7 @@ impl Several {
 
     pub(super) fn hear(&mut self, link: &mut Link<'_>, slot: Slot, news: News) {
         let Some(index) = self.disks.iter().position(|disk| disk.slot == slot) else {
-            // Nobody wants that disk any more.
+            // The disk is no longer needed.
             if news == News::Found(Ok(())) {
                 link.arbiter(slot, ArbiterOrder::Leave);
             }
@@ -236,7 +245,7 @@ impl Several {
             News::Event(event) => {
                 disk.hear_arbiter(link, &event);
                 self.is_challenged(link, index, &event);
-                // The same happens on each disk, and people need to read it once.
+                // The same events occur on every disk, so report them only once.
                 let first = self.disks.iter().position(Disk::is_well);
                 if first == Some(index) && !event.is_ready() {
                     link.report(Report::Event(event));

@@ -1,7 +1,8 @@
-//! When a node is the owner of a set, by which proof, and how it hands all disks over.
+//! Decides when a node owns a set of disks, computes its proof of ownership, and hands all disks
+//! over.
 //!
-//! Its proof is the oldest one of the best majority. When that is as old as the self-stop age its term is over, even if it has the
-//! same disks again a moment later.
+//! The node's proof is the oldest proof within the most recently proven majority. When that reaches
+//! the self-stop age the term ends, even if the node regains the same disks a moment later.
 
 use super::super::guards::Guard;
 use super::super::io::{Ended, Hold, LogJob, Report};
@@ -14,16 +15,16 @@ use crate::arbitration::{Event, KeyParts};
 use crate::membership::DiskNews;
 use crate::views::DiskSet;
 
-/// This node's time as the owner.
+/// This node's term as the owner.
 #[derive(Debug)]
 pub(super) struct Term {
-    /// The disks that count, by the last record that was appended.
+    /// The voting disks according to the last appended record.
     pub(super) voters: DiskSet,
     /// The last proof that the node was given.
     pub(super) proof: Instant,
-    /// The marks of a hand-over are on their way: no round proves anything any more.
+    /// Whether the hand-over marks are being sent. From then on, rounds no longer prove ownership.
     pub(super) parks: bool,
-    /// Another node has taken the disk that was lost last.
+    /// Whether the most recently lost disk was taken by another node.
     is_deposed: bool,
 }
 
@@ -43,7 +44,7 @@ impl Term {
 }
 
 impl Several {
-    /// The proof that the disks of this set give at present; none when it is too old.
+    /// Returns the current proof from the disks of `set`, or `None` if it is too old.
     fn proof_by(&self, link: &Link<'_>, set: &DiskSet) -> Option<Instant> {
         let of = |wwid: &str| Some(self.disk(wwid)?.hold()?.proof);
         let proof = if link.stands(Guard::ProofOfAMajority) {
@@ -79,7 +80,7 @@ impl Several {
         }
     }
 
-    /// The node says anew whether it wants the disks.
+    /// Ends the term. The node must ask again if it still wants the disks.
     pub(super) fn end_term(&mut self, link: &mut Link<'_>, news: DiskNews, why: &str) {
         let Some(term) = self.term.take() else { return };
         self.last_proof = term.proof;
@@ -92,7 +93,8 @@ impl Several {
         link.tell_node(news);
     }
 
-    /// Makes the node the owner when the logs that were read decide, and gives it the one that counts when it asks.
+    /// Makes the node the owner once the logs that were read form a quorum, and passes it the
+    /// authoritative log on request.
     pub(super) fn begin(&mut self, link: &mut Link<'_>) {
         let is_due = match &self.term {
             Some(term) => self.node_waits && !term.parks,
@@ -123,7 +125,8 @@ impl Several {
         } else {
             moments.min()
         };
-        // A disk that this node has held all along knows nothing of the leases that the node itself has granted.
+        // A disk that this node has held throughout does not account for the leases that the node
+        // itself has granted.
         let earlier = earlier.unwrap_or(link.at()).max(self.last_proof);
         let is_marked = |wwid: &str| {
             let hold = self.disk(wwid).and_then(Disk::hold);
@@ -140,7 +143,7 @@ impl Several {
         link.tell_node(news);
     }
 
-    /// The mark of an earlier owner says nothing of this node's term.
+    /// Clears the hand-over marks of an earlier owner, which say nothing about this node's term.
     pub(super) fn forget_marks(&mut self) {
         for disk in &mut self.disks {
             if let Stand::Held { hold, .. } = &mut disk.stand {
@@ -149,7 +152,8 @@ impl Several {
         }
     }
 
-    /// Sends the mark of a hand-over to each disk that may take one. The others are released afterwards.
+    /// Sends the hand-over mark to each disk that can accept one. The others are released
+    /// afterwards.
     pub(super) fn park(&mut self, link: &mut Link<'_>) {
         self.release_records(link);
         let Some(term) = &mut self.term else { return };
@@ -183,7 +187,8 @@ impl Several {
         }
     }
 
-    /// An owner gives way only to a node that could take a majority of the disks.
+    /// Handles a challenger's key. An owner yields only to a node that could take a majority of the
+    /// disks.
     pub(super) fn is_challenged(&mut self, link: &mut Link<'_>, index: usize, event: &Event) {
         let is_marked = |key: &KeyParts| key.is_reached() || key.marks().has_majority();
         let Some(key) = link.challenger(event).filter(is_marked) else {

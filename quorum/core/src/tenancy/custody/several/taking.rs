@@ -1,8 +1,9 @@
-//! When a disk of a set is taken, and when it is given back.
+//! Decides when a disk of a set is taken and when it is released.
 //!
-//! A challenger registers everywhere at once, and takes nothing until it can have a majority. Then it takes the disks in the order that
-//! all nodes share, each after the one before was answered. So of two challengers the slower one loses the first disk and stops,
-//! and they do not end with a part each. A node that has too few disks all the same gives them back.
+//! A challenger registers with all disks at once, and takes none until it can get a majority. It
+//! then takes the disks in the order that all nodes share, waiting for each response before the
+//! next take. The slower of two challengers therefore loses the first disk and stops, so they do
+//! not split the set. A node that still ends up with too few disks releases them.
 
 use super::super::guards::Guard;
 use super::super::io::{ArbiterOrder, Hold, LogClaim, Output};
@@ -12,7 +13,7 @@ use super::choice::Vote;
 use super::disk::{Disk, Log, Stand};
 
 impl Several {
-    /// Asks each arbiter for what the node wants.
+    /// Passes the node's intent to each arbiter.
     pub(super) fn contend(&mut self, link: &mut Link<'_>) {
         let wish = match &self.term {
             Some(term) if term.parks => return,
@@ -38,7 +39,7 @@ impl Several {
         }
     }
 
-    /// Permits the next take.
+    /// Permits the arbiters to take the next disks.
     pub(super) fn take(&mut self, link: &mut Link<'_>) {
         let now = link.at();
         let is_ready = |disk: &Disk| matches!(disk.stand, Stand::Ready(until) if now < until);
@@ -75,7 +76,8 @@ impl Several {
                 .disks
                 .iter()
                 .filter(|disk| set.counts(&disk.place.wwid));
-            // The last record of a change may be only on a disk that it removes. That log counts once it is held.
+            // The last record of a change may be only on a disk that the change removes. That log
+            // counts once the disk is held.
             let leads = self.disk(vote.wwid).filter(|disk| is_ready(disk));
             let leads = leads.filter(|_| link.stands(Guard::LeadingDiskIsTaken));
             next = voters
@@ -92,7 +94,8 @@ impl Several {
         }
     }
 
-    /// Would these disks make an owner, for all that this node knows of their logs?
+    /// Returns the winning vote if the disks for which `has` is true would form a quorum, based on
+    /// what this node knows of their logs.
     fn would_decide(&self, link: &Link<'_>, has: impl Fn(&Disk) -> bool) -> Option<Vote<'_>> {
         let votes = self.disks.iter().filter(|disk| has(disk));
         let votes = votes.filter_map(|disk| {
@@ -114,9 +117,10 @@ impl Several {
         self.choose(link, votes.collect())
     }
 
-    /// A disk refuses everybody else.
+    /// Records that this node now holds the disk.
     pub(super) fn holds(&mut self, link: &mut Link<'_>, index: usize, mut hold: Hold) {
-        // A hold that begins does not bridge a gap in the right of a term: another node may have been the owner in it.
+        // Taking a disk does not bridge a gap in the term's ownership, because another node may
+        // have been the owner during the gap.
         self.disks[index].let_go(link);
         self.keep_term(link);
         hold.after_mark &= self.term.is_none();
@@ -147,9 +151,9 @@ impl Several {
         }
     }
 
-    /// Does this node hold a majority, and wait only for its logs to be read?
+    /// Returns whether this node holds a majority and is only waiting for the logs to be read.
     ///
-    /// The driver ends a read that makes no progress. A log that has failed once does not count,
+    /// The driver aborts a read that makes no progress. A log that has failed once does not count,
     /// so a node that cannot read it does not keep the disks from a node that can.
     fn reads_a_majority(&self, link: &Link<'_>) -> bool {
         let reads = |disk: &Disk| disk.log == Log::Reading && !disk.has_failed;
@@ -157,9 +161,9 @@ impl Several {
         self.disks.iter().any(reads) && self.would_decide(link, counts).is_some()
     }
 
-    /// A node that is not the owner keeps its disks for one challenge at most, not counting the
-    /// time in which it reads the logs of a majority. It releases them, and stands ready again after
-    /// the wait, like any other.
+    /// Releases the disks if this node has held them for one challenge without becoming the owner.
+    /// Time spent reading the logs of a majority does not count. The node becomes ready again after
+    /// the challenge wait, like any other.
     pub(super) fn give_back(&mut self, link: &mut Link<'_>) {
         let holds = self.disks.iter().any(|disk| disk.hold().is_some());
         let may_keep = !holds || self.term.is_some() || self.reads_a_majority(link);

@@ -1,16 +1,18 @@
-//! One log on several disks: what each is given, and when a record is done.
+//! Replicates one log to several disks, and decides when a record is committed.
 //!
 //! ```text
-//!   adopt ─► the node appends its epoch ─► claim that on a majority ─► each disk: the base, unless it has that; then the records
-//!                                                                        a disk that joins later: the claim, the durable state, the rest
+//!   adopt ─► the node appends its epoch ─► claim the epoch on a majority
+//!     ─► each disk gets:                the base state if it lacks that, then the records
+//!     ─► a disk that joins later gets:  the claim, the durable state, then the rest
 //! ```
 //!
 //! Invariants:
-//! * nothing is written anywhere before a majority of the disks that were read has the claim of the epoch. So every later owner
-//!   chooses a higher one, and its log ranks above all records of this one that were not done;
-//! * a disk gets the records that it lacks, or another state in one atomic step. It never gets a
-//!   state that lacks what was done with its help;
-//! * what a disk has acknowledged counts only as long as its hold and its handle last.
+//! * Nothing is written to any disk until a majority of the disks that were read has the epoch's
+//!   claim. Every later owner therefore chooses a higher epoch, and its log outranks all
+//!   uncommitted records of this epoch.
+//! * A disk gets either the records that it lacks, or a new state in one atomic step. It never gets
+//!   a state that lacks a record which it helped to commit.
+//! * A disk's acknowledgements count only while the disk is held and its log handle is open.
 
 use super::super::guards::Guard;
 use super::super::io::{LogJob, LogNews};
@@ -26,30 +28,32 @@ use crate::update::{Bytes, Record};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// A disk that is this many records behind is given no more of them, and joins again later: its queue has a bound.
+/// Maximum lag of a disk, in records, which bounds its queue. A disk that falls further behind is
+/// dropped and rejoins later.
 const LAG_MAX: u64 = 100_000;
 
-/// The log of this term, from its adoption on.
+/// The state of this term's log after it has been adopted.
 #[derive(Debug)]
 pub(super) struct Writing {
-    /// What the records follow, until the node's epoch is durable. From then on that is the node's copy.
+    /// The base state that the records follow, until the node's epoch is durable. After that, the
+    /// node's replica is the base.
     base: Option<Box<Database>>,
-    /// The last records of the adopted log, which the node's copy may lack.
+    /// The last records of the adopted log, which the node's replica may lack.
     adopted: Vec<Record>,
-    /// No record of an epoch above this one is written before its claim.
+    /// The current epoch. A higher epoch must be claimed before any of its records is written.
     epoch: Epoch,
-    /// The node has begun that epoch; before that it is the highest one that was found.
+    /// Whether this node has started `epoch`. If not, `epoch` is the highest one that was found.
     is_own: bool,
     /// Records that wait for the claim.
     waiting: Vec<Record>,
-    /// Records behind the base that the disks were given.
+    /// The records after the base that were sent to the disks.
     sent: VecDeque<Record>,
-    /// What the node has been told is done.
+    /// The last position that was reported to the node as committed.
     done: Position,
 }
 
 impl Writing {
-    /// Is the node's copy exactly what is done, and fit to be written?
+    /// Returns whether the node's replica is intact and exactly at the committed position.
     fn has_copy(&self, link: &mut Link<'_>) -> bool {
         let is_done = link.node.has_begun() && link.node.copy().position() == self.done;
         self.base.is_none() && is_done && link.node.has_sound_copy(link.now)
@@ -57,7 +61,7 @@ impl Writing {
 }
 
 impl Several {
-    /// The node goes on from the log of this disk.
+    /// Makes the node continue from this disk's log.
     pub(super) fn adopt(&mut self, link: &mut Link<'_>, wwid: &str) {
         let Some(log) = self.disk(wwid).and_then(|disk| disk.seen.clone()) else {
             return;
@@ -83,7 +87,8 @@ impl Several {
         link.node.adopt(link.now, *log.database, 0, above, is_final);
     }
 
-    /// A copy was ahead of all logs, and the node goes on from that. It asks for no other checkpoint, since it never hears of a full log.
+    /// Continues from a replica that was ahead of all logs. This is the only checkpoint that the
+    /// node requests, because a full log is never reported to it.
     pub(super) fn go_on_from(&mut self, link: &mut Link<'_>, upto: Position, database: Bytes) {
         let (Some(writing), Some(term)) = (&mut self.writing, &mut self.term) else {
             return;
@@ -119,7 +124,7 @@ impl Several {
         writing.waiting.push(record);
     }
 
-    /// Every log is read anew before anything more is written.
+    /// Stops writing. Every log is read again before writing resumes.
     pub(super) fn stop_writing(&mut self, link: &mut Link<'_>) {
         if self.writing.take().is_none() {
             return;
@@ -170,7 +175,7 @@ impl Several {
         }
     }
 
-    /// Reports to the node what a majority has.
+    /// Reports to the node the position that a majority has acknowledged.
     fn count(&mut self, link: &mut Link<'_>) {
         let Some(term) = &self.term else { return };
         let has = |wwid: &str| self.disk(wwid)?.progress()?.has;
@@ -222,7 +227,8 @@ impl Several {
         if !decides(link, &term.voters, is_written) {
             return self.begin_again(link, "too few quorum disks take the log");
         }
-        // A node that held a disk which this one has only just read has claimed more there, and has not come to anything.
+        // A disk that was only just read has a higher claim, left by an earlier holder whose
+        // attempt failed.
         if writing.is_own && self.highest > writing.epoch {
             return self.begin_again(link, "a quorum disk knows of a higher epoch");
         }
@@ -241,12 +247,13 @@ impl Several {
         self.release_records(link);
     }
 
-    /// Once a majority has the claim, each disk gets what it lacks.
+    /// Sends each disk the records that it lacks, once a majority has the claim.
     pub(super) fn release_records(&mut self, link: &mut Link<'_>) {
         let (Some(writing), Some(term)) = (&self.writing, &self.term) else {
             return;
         };
-        // A change of the set does not end the claim: the disks that it adds have this epoch's records.
+        // The claim stays valid when the set changes, because the added disks have this epoch's
+        // records.
         let is_claimed = writing
             .sent
             .back()
@@ -280,7 +287,7 @@ impl Several {
         writing.sent.extend(writing.waiting.drain(..));
     }
 
-    /// Brings a disk to the state that the records follow, and gives it those.
+    /// Brings a disk to the base state, and sends it the records that follow.
     fn give_base(&mut self, link: &mut Link<'_>, index: usize) {
         let Some(writing) = &self.writing else { return };
         if writing.base.is_none() && !writing.has_copy(link) {
